@@ -2,7 +2,10 @@
 
 use std::process::{Command, Output};
 
+use prism_test_kit::{every_test, needs};
 use serde_json::Value;
+
+every_test!(long);
 
 fn bench(args: &[&str]) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_prism-bench"));
@@ -64,6 +67,7 @@ pub(crate) fn check(name: &str, metrics: &[&str], may_be_null: &[&str]) -> Value
 }
 
 #[test]
+#[needs(curl, frameworks)]
 fn agent_step() {
     let metrics = &check("agent-step", &[], &[])["metrics"];
     let many = &metrics["many_agents"];
@@ -158,6 +162,7 @@ fn workload_burst_starts_every_replica() {
 
 /// Needs `prismd` and `prismctl`.
 #[test]
+#[needs(bench_peers, curl, docker)]
 fn workload_start_measures_each_peer_or_reports_why_not() {
     let numbers = ["process_ms", "container_ms", "prismctl_ms"];
     let metrics = &check("workload-start", &numbers, &["nomad_ms", "docker_ms"])["metrics"];
@@ -172,6 +177,7 @@ fn workload_start_measures_each_peer_or_reports_why_not() {
 
 /// Needs `prismd` and `prismctl`.
 #[test]
+#[needs(bench_peers, curl, docker)]
 fn proxy_measures_each_comparison_or_reports_why_not() {
     let metrics = &check("proxy", &[], &[])["metrics"];
     for side in ["port", "port_close", "route", "service", "service_bulk"] {
@@ -184,6 +190,7 @@ fn proxy_measures_each_comparison_or_reports_why_not() {
 }
 
 #[test]
+#[needs(bench_peers, iproute2, ssh)]
 fn streams_are_compared_with_openssh_or_report_why_not() {
     let metrics = &check("streams", &[], &[])["metrics"];
     for transfer in ["upload", "download", "port"] {
@@ -197,6 +204,7 @@ fn streams_are_compared_with_openssh_or_report_why_not() {
 }
 
 #[test]
+#[needs(build_fixtures, buildah, curl, docker26, node)]
 fn deploys_are_compared_with_compose_or_report_why_not() {
     let metrics = &check("deploy", &[], &[])["metrics"];
     let is_skipped = metrics["skipped"].is_string();
@@ -210,6 +218,7 @@ fn deploys_are_compared_with_compose_or_report_why_not() {
 }
 
 #[test]
+#[needs(root, restic, rsync)]
 fn volume_backups_are_compared_with_restic_and_rsync_or_report_why_not() {
     let metrics = &check("volume-backup", &[], &[])["metrics"];
     let is_skipped = metrics["skipped"].is_string();
@@ -232,6 +241,7 @@ fn failover_with_stored_jobs_and_agents_loses_nothing() {
 }
 
 #[test]
+#[needs(etcd)]
 fn store_commit() {
     check(
         "store-commit",

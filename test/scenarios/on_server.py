@@ -1,7 +1,7 @@
 """Runs scenarios against a server: on_server.py OUTSIDE LANGUAGES [SCENARIO...]
 
-OUTSIDE is the directory that the node offers as the volume `shared`, and the volume `node` holds Node.js.
-`PRISM_API` and `PRISM_TOKEN` name the server. Run a copy of this directory in which the TypeScript SDK is installed.
+OUTSIDE is the directory that the node offers as the volume `shared`. `PRISM_API` and `PRISM_TOKEN` name the server.
+Run a copy of this directory. For TypeScript, install the SDK in the copy and offer Node.js as the volume `node`.
 """
 
 import json
@@ -20,8 +20,12 @@ from play import NAMES, load, play
 
 HERE = Path(__file__).resolve().parent
 PROGRAMS = {
-    "python": (["python3", "-B", "launch.py"], ["*.py", "cases/*.py"]),
-    "typescript": (["/node/bin/node", "launch.ts"], ["*.ts", "cases/*.ts", "package.json", "node_modules/prism"]),
+    "python": (["python3", "-B", "launch.py"], ["*.py", "cases/*.py"], []),
+    "typescript": (
+        ["/node/bin/node", "launch.ts"],
+        ["*.ts", "cases/*.ts", "package.json", "node_modules/prism"],
+        [{"name": "node", "at": "/node"}],
+    ),
 }
 SETTLED = ("COMPLETED", "FAILED", "CANCELLED", "PARKED")
 
@@ -41,14 +45,14 @@ class ServerAgent:
         self._language, self._case, self._input = language, case, scenario.get("input")
 
     def _spec(self, version):
-        command, files = PROGRAMS[self._language]
+        command, files, volumes = PROGRAMS[self._language]
         spec = {
             "agent": self.name,
             # The last argument identifies this agent's processes.
             "command": [*command, self._case, version, str(self.directory)],
             "env": {"SCENARIO_DIR": f"/outside/{self.name}"},
             "files": files,
-            "volumes": [{"name": "shared", "at": "/outside"}, {"name": "node", "at": "/node"}],
+            "volumes": [{"name": "shared", "at": "/outside"}, *volumes],
             "python": "none",
             "idle_after": "200ms",
             **({} if self._input is None else {"input": self._input}),

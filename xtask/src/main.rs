@@ -32,8 +32,9 @@ usage: cargo xtask COMMAND
        --release, --dev             choose the profile
        --shard K/N                  run only the Kth of N disjoint shares, counting from 1
        --no-run                     only build
-       --require all                fail if a group or a required test is skipped
-       --times                      list the tests that took a second or more
+       --require all                fail if a test is skipped for a missing tool
+       --skips                      list the skipped tests
+       --times                      list the phases, and the tests that took a second or more
        --list                       list the groups
   tidy                              only the checks of the tree: rings, sizes, purity, licences, docs
   fuzz [--minutes N] [--parser NAME] [--seed N] [--input FILE]

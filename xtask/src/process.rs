@@ -99,8 +99,11 @@ fn with_descendants(pid: u32) -> Vec<u32> {
 }
 
 fn kill(pids: &[u32]) {
-    let mut command = Command::new("kill");
-    command.arg("-KILL").args(pids.iter().map(u32::to_string));
+    // A minimal system has `kill` only in its shell.
+    let mut command = Command::new("sh");
+    command
+        .args(["-c", r#"kill -KILL "$@""#, "sh"])
+        .args(pids.iter().map(u32::to_string));
     // Some of the processes may have exited already.
     let _ = command.stderr(Stdio::null()).status();
 }

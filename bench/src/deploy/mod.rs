@@ -5,7 +5,7 @@
 use std::fs;
 use std::path::Path;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use prism_driver_kit::docker::DockerEngine;
 use serde_json::{Value, json};
 
@@ -24,7 +24,7 @@ pub fn run(scale: Scale) -> Result<Value> {
     if !rustix::process::geteuid().is_root() || !has_tools {
         return Ok(json!({"skipped": "needs root and `scripts/setup-test-host --long`"}));
     }
-    let engine = DockerEngine::with_buildx().context("Docker 26 is missing")?;
+    let engine = DockerEngine::with_buildx();
     let arguments = format!("{} {}", engine.host(), scale.pick("3 9", "1 1"));
     let mut metrics = engine.in_network(|| measure(include_str!("times.py"), &arguments))?;
     let memory =

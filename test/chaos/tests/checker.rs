@@ -3,6 +3,7 @@
 use prism_chaos::linear::{Model, Span, Verdict, check};
 use prism_chaos::register::{Answer, Call, Operation, Register};
 use prism_e2e::chaos::Random;
+use prism_test_kit::long;
 
 const SEARCH_STEPS_MAX: u64 = 1_000_000;
 
@@ -282,6 +283,7 @@ fn simulate_history(random: &mut Random, calls: u32) -> Vec<Span<Call>> {
 }
 
 #[test]
+#[long]
 fn injected_violations_are_found_in_long_histories() {
     // Use a fixed seed, because some random histories exceed the step limit.
     let mut random = Random::with_seed("planted", 1);

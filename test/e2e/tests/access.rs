@@ -3,7 +3,10 @@
 use std::collections::BTreeSet;
 
 use prism_e2e::{Server, SharedServer, until};
+use prism_test_kit::{every_test, long};
 use serde_json::{Value, json};
+
+every_test!(also_with_remote_cli);
 
 static SERVER: SharedServer = SharedServer::new();
 
@@ -134,6 +137,7 @@ fn a_request_with_an_idempotency_key_applies_once() {
 }
 
 #[test]
+#[long]
 fn idempotency_keys_survive_a_server_kill() {
     let mut server = Server::start();
     let headers = [
@@ -236,6 +240,7 @@ fn team_token(server: &Server, namespace: &str, role: &str) -> String {
 }
 
 #[test]
+#[long]
 fn namespaces_are_isolated_and_enforce_quotas() {
     let mut server = Server::start();
     server
@@ -354,6 +359,7 @@ fn audit_events_name_the_actor_and_verify_after_a_kill() {
 }
 
 #[test]
+#[long]
 fn revoking_a_token_closes_its_open_streams() {
     let server = SERVER.get();
     let (id, text) = token(&server, "viewer");

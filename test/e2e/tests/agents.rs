@@ -1,4 +1,4 @@
-//! Tests durable agents against real nodes. Each test has its own network namespace. Needs root.
+//! Tests durable agents against real nodes. Each test has its own network namespace.
 //!
 //! The scripts in `agents/shell` are read at run time, so editing one needs no rebuild.
 
@@ -7,8 +7,11 @@ mod replay;
 mod sdks;
 
 use prism_e2e::{TestEnv, is_long};
+use prism_test_kit::{every_test, long, needs};
 
 use crate::attachments::{AS_ROOT, AS_USER, on_machine_as};
+
+every_test!(group(agents), needs(namespaces));
 
 /// Runs a script of `agents/shell`, given with its arguments.
 pub(crate) fn run(account: &str, script: &str) {
@@ -35,6 +38,8 @@ fn the_directory_is_restored_on_another_node_after_node_loss() {
 }
 
 #[test]
+#[long]
+#[needs(root)]
 fn an_ordinary_accounts_directory_survives_node_loss() {
     run(AS_USER, "node-loss.sh");
 }
@@ -45,6 +50,8 @@ fn a_commands_edits_in_its_default_directory_survive_idle_stops() {
 }
 
 #[test]
+#[long]
+#[needs(root)]
 fn an_ordinary_accounts_working_directory_survives_idle_stops() {
     run(AS_USER, "workdir.sh");
 }
@@ -55,11 +62,15 @@ fn exceeding_the_disk_quota_parks_between_steps() {
 }
 
 #[test]
+#[long]
+#[needs(root)]
 fn a_backup_restores_the_journal_and_directory() {
     run(AS_ROOT, "backup.sh");
 }
 
 #[test]
+#[long]
+#[needs(root, busybox, curl)]
 fn a_repository_recovers_a_whole_cluster() {
     run(AS_ROOT, "repository.sh");
 }
@@ -69,29 +80,30 @@ fn a_restored_tree_has_its_programs_and_waits_for_decisions() {
     run(AS_ROOT, "restored.sh");
 }
 
-fn run_on_etcd(script: &str) {
-    if !prism_store_kit::etcd::has_etcd() {
-        prism_test_kit::skip!("etcd is not installed");
-    }
-    run(AS_ROOT, script);
-}
-
 #[test]
+#[long]
+#[needs(root, etcd)]
 fn servers_on_etcd_save_alone_and_repair_each_other() {
-    run_on_etcd("only-copy.sh returns");
+    run(AS_ROOT, "only-copy.sh returns");
 }
 
 #[test]
+#[long]
+#[needs(root, etcd)]
 fn servers_with_the_only_copy_are_removed_only_with_consent() {
-    run_on_etcd("only-copy.sh lost");
+    run(AS_ROOT, "only-copy.sh lost");
 }
 
 #[test]
+#[long]
+#[needs(root, etcd)]
 fn servers_on_etcd_are_replaced_without_loss() {
-    run_on_etcd("replace-disks.sh etcd");
+    run(AS_ROOT, "replace-disks.sh etcd");
 }
 
 #[test]
+#[long]
+#[needs(root, etcd)]
 fn servers_on_raft_are_replaced_without_loss() {
     run(AS_ROOT, "replace-disks.sh raft");
 }
@@ -102,11 +114,15 @@ fn a_shell_program_cancels_times_out_and_backs_off() {
 }
 
 #[test]
+#[long]
+#[needs(root)]
 fn a_failing_version_of_a_type_halts_and_is_rolled_back() {
     run(AS_ROOT, "types.sh");
 }
 
 #[test]
+#[long]
+#[needs(root)]
 fn lost_data_parks_the_agent() {
     run(AS_ROOT, "data-loss.sh");
 }
@@ -117,11 +133,15 @@ fn open_steps_survive_a_daemon_crash() {
 }
 
 #[test]
+#[long]
+#[needs(root, iproute2)]
 fn a_partitioned_process_is_killed_and_its_result_is_dropped() {
     run(AS_ROOT, "partition.sh");
 }
 
 #[test]
+#[long]
+#[needs(root)]
 fn a_drain_moves_an_agent_between_steps() {
     run(AS_ROOT, "drain.sh");
 }
@@ -142,6 +162,8 @@ fn a_frozen_process_wakes_until_other_work_needs_its_quota() {
 }
 
 #[test]
+#[long]
+#[needs(root)]
 fn agents_wake_from_archived_journals() {
     run(AS_ROOT, "archive.sh");
 }
@@ -162,11 +184,14 @@ fn a_cancel_stops_the_tree_and_allows_cleanup() {
 }
 
 #[test]
+#[needs(procps)]
 fn files_stay_pinned_until_an_upgrade() {
     run(AS_ROOT, "upgrade.sh");
 }
 
 #[test]
+#[long]
+#[needs(root)]
 fn a_replay_that_exits_early_parks() {
     run(AS_ROOT, "early-exit.sh");
 }
@@ -177,13 +202,17 @@ fn an_edited_prompt_parks_the_agent_before_it_repeats_an_effect() {
 }
 
 #[test]
+#[long]
+#[needs(root, busybox, curl)]
 fn a_shell_agent_keeps_its_container_image() {
     run(AS_ROOT, "image.sh");
 }
 
 #[test]
+#[long]
+#[needs(root, busybox, curl, uidmap)]
 fn an_ordinary_accounts_agent_runs_as_the_images_user() {
-    let subordinate_ids = "echo prism-test:200000:65536 > ids; mount --bind ids /etc/subuid; mount --bind ids /etc/subgid";
+    let subordinate_ids = "echo nobody:200000:65536 > ids; mount --bind ids /etc/subuid; mount --bind ids /etc/subgid";
     run(&format!("{subordinate_ids}\n{AS_USER}"), "image.sh");
 }
 
@@ -213,6 +242,8 @@ fn secrets_are_masked_wherever_they_are_recorded() {
 }
 
 #[test]
+#[long]
+#[needs(root)]
 fn large_results_are_replayed_and_oversized_ones_fail() {
     run(AS_ROOT, "large-results.sh");
 }
@@ -228,17 +259,16 @@ fn a_feed_neither_loses_nor_repeats_text_silently() {
 }
 
 #[test]
+#[long]
+#[needs(root)]
 fn a_feed_resumes_on_a_new_leader_and_from_an_archived_journal() {
     run(AS_ROOT, "feed-failover.sh");
 }
 
 #[test]
+#[long]
+#[needs(root, browser_tools, chromium, tun)]
 fn the_chat_example_survives_a_killed_worker_and_a_changed_prompt() {
-    for path in ["/usr/bin/chromium", "/opt/prism-test/browser"] {
-        if !std::path::Path::new(path).exists() {
-            prism_test_kit::skip!("needs {path}");
-        }
-    }
     run(AS_ROOT, &format!("chat.sh {}", TestEnv::repo(".")));
 }
 
@@ -258,12 +288,15 @@ fn removal_leaves_no_process_or_file_on_the_node() {
 }
 
 #[test]
+#[long]
+#[needs(root)]
 fn only_a_removed_agents_stored_data_is_collected() {
     run(AS_ROOT, "collection.sh");
 }
 
 /// `PRISM_AGENT_CHAOS` overrides the size: agents, agents at a time, steps and kills.
 #[test]
+#[needs(tun)]
 fn chaos_repeats_no_recorded_effect() {
     let default = if is_long() {
         "1000 50 20 20"

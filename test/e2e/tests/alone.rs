@@ -6,6 +6,7 @@ use std::net::{SocketAddr, TcpListener};
 use std::os::unix::fs::PermissionsExt;
 
 use prism_e2e::{Output, Server, TIMEOUT, TestEnv, until};
+use prism_test_kit::long;
 use rustix::process::Signal;
 
 /// Runs the hello job with whatever context is current, such as one left by `prismd dev`.
@@ -38,6 +39,7 @@ fn api_address(server: &Server) -> SocketAddr {
 }
 
 #[test]
+#[long]
 fn run_falls_back_to_local_when_the_dev_node_is_down() {
     let mut server = Server::start();
     server.stop().expect(0);
@@ -48,6 +50,7 @@ fn run_falls_back_to_local_when_the_dev_node_is_down() {
 }
 
 #[test]
+#[long]
 fn run_falls_back_when_another_program_has_the_dev_port() {
     let mut server = Server::start();
     let address = api_address(&server);
@@ -66,6 +69,7 @@ fn run_falls_back_when_another_program_has_the_dev_port() {
 }
 
 #[test]
+#[long]
 fn run_falls_back_when_another_server_has_the_dev_port() {
     let mut server = Server::start();
     let address = api_address(&server);
@@ -75,6 +79,7 @@ fn run_falls_back_when_another_server_has_the_dev_port() {
 }
 
 #[test]
+#[long]
 fn run_fails_when_an_explicitly_selected_server_is_down() {
     let env = TestEnv::new();
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
@@ -103,6 +108,7 @@ fn local_run_rejects_only_jobs_that_exceed_the_machine() {
 }
 
 #[test]
+#[long]
 fn a_run_that_nohup_started_outlives_its_terminal() {
     let env = TestEnv::new();
     let job = "job: night\ncommand: [sh, -c, \"sleep 2; echo done\"]\nresources: {cpu: 100m, memory: 32Mi}\n";
@@ -151,6 +157,7 @@ fn host_volumes_are_mounted_and_respect_read_only() {
 }
 
 #[test]
+#[long]
 fn hint_for_an_absolute_path_suggests_a_volume_not_an_upload() {
     let env = TestEnv::new();
     env.write("in.csv", "1\n");
@@ -182,6 +189,7 @@ fn host_volumes_on_a_server_require_allow_plain() {
 }
 
 #[test]
+#[long]
 fn a_run_works_where_a_preloaded_library_starts_a_thread() {
     let env = TestEnv::new();
     let source = "#include <pthread.h>\n#include <unistd.h>\n\

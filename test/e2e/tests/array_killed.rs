@@ -4,7 +4,10 @@
 use std::time::Duration;
 
 use prism_e2e::{Server, until_within};
+use prism_test_kit::{every_test, long};
 use serde_json::Value;
+
+every_test!(also_as_user);
 
 /// Timeout for the whole array job.
 const ARRAY_TIMEOUT: Duration = Duration::from_secs(1_200);
@@ -20,6 +23,7 @@ fn completed(server: &Server, job: &str) -> u64 {
 }
 
 #[test]
+#[long]
 fn every_task_of_a_large_array_is_recorded_once_though_prismd_is_killed_twice() {
     // As root, use unsandboxed processes, which start faster. Other users run a smaller array in sandboxes.
     let (mut server, isolation, full_count) = if rustix::process::geteuid().is_root() {

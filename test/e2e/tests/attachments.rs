@@ -11,6 +11,10 @@ mod workloads;
 
 pub(crate) use machine::{AS_ROOT, AS_USER, accounts, on_machine_as};
 
+use prism_test_kit::every_test;
+
+every_test!(group(networks), needs(namespaces));
+
 /// Runs `script` once for each of the [`accounts`], in fresh namespaces.
 fn on_machine(prepare: &str, script: &str) {
     for account in accounts() {

@@ -1,8 +1,11 @@
 //! Copies, archives and backups of built images.
 
 use prism_e2e::TestEnv;
+use prism_test_kit::every_test;
 
 use crate::attachments::{AS_ROOT, on_machine_as};
+
+every_test!(needs(namespaces, tun));
 
 const HELPERS: &str = r#". ./machines.sh; . ./helpers.sh
 mkdir app; printf 'FROM host\nCOPY version /version\n' > app/Dockerfile

@@ -6,7 +6,10 @@ use std::fs;
 use prism_e2e::cluster::{nodes, state, token};
 use prism_e2e::net::{Machine, connect_machines, run_in_netns};
 use prism_e2e::{Running, Server, TestEnv, until};
+use prism_test_kit::{every_test, needs};
 use serde_json::json;
+
+every_test!(group(networks));
 
 /// Python script that writes all packets on a network device to a file. Prints `listening` once it is ready.
 const SNIFFER: &str = r#"
@@ -24,6 +27,7 @@ with open(sys.argv[2], "wb", buffering=0) as out:
 const CANARY: &str = "canary-f3a91c";
 
 #[test]
+#[needs(iptables)]
 fn a_worker_behind_nat_works_and_its_traffic_is_encrypted() {
     let name = "capture::a_worker_behind_nat_works_and_its_traffic_is_encrypted";
     run_in_netns(name, capture_and_check);

@@ -4,7 +4,10 @@ use std::time::{Duration, Instant};
 
 use prism_e2e::chaos::{Daemon, Shim};
 use prism_e2e::{ExpectedSandboxes, Oracle, until};
+use prism_test_kit::every_test;
 use serde_json::{Value, json};
+
+every_test!(long);
 
 const HOUR_MS: i64 = 3_600_000;
 

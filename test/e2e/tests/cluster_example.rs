@@ -5,7 +5,9 @@ use std::process::Command;
 use std::time::Duration;
 
 use prism_e2e::{Output, TestEnv};
-use prism_store_kit::etcd::has_etcd;
+use prism_test_kit::{every_test, needs};
+
+every_test!(group(cluster), long);
 
 /// Timeout for one run, which takes about 30 seconds on an idle machine.
 const RUN_TIMEOUT: Duration = Duration::from_secs(600);
@@ -49,16 +51,15 @@ fn assert_expected_output(output: &Output, tasks: u32) {
 }
 
 #[test]
+#[needs(iptables)]
 fn example_runs_behind_nat_with_raft() {
     let output = run(&["--namespaces", "400"]).expect(0);
     assert_expected_output(&output, 400);
 }
 
 #[test]
+#[needs(etcd, iptables, openssl)]
 fn example_runs_behind_nat_with_etcd() {
-    if !has_etcd() {
-        prism_test_kit::skip!("etcd is not installed");
-    }
     let output = run(&["--namespaces", "--store=etcd", "400"]).expect(0);
     assert_expected_output(&output, 400);
 }

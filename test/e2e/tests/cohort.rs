@@ -8,8 +8,10 @@ use std::time::Duration;
 use prism_e2e::cluster::{LOOPBACK, bootstrap_server, start_all, token, voters};
 use prism_e2e::{Running, Server, TestEnv, until};
 use prism_store_kit::etcd::free_ports;
-use prism_test_kit::assert_contains;
+use prism_test_kit::{assert_contains, every_test, long};
 use serde_json::json;
+
+every_test!(group(cluster));
 
 fn bootstrap_token() -> String {
     let place = TestEnv::new();
@@ -53,6 +55,7 @@ fn contains(path: &Path, needle: &str) -> bool {
 }
 
 #[test]
+#[long]
 fn three_servers_bootstrap_one_cluster_that_survives_a_restart() {
     let ports = free_ports::<3>();
     let token = bootstrap_token();
@@ -92,6 +95,7 @@ fn three_servers_bootstrap_one_cluster_that_survives_a_restart() {
 }
 
 #[test]
+#[long]
 fn a_server_killed_during_bootstrap_rejoins() {
     let ports = free_ports::<2>();
     let token = bootstrap_token();
@@ -123,6 +127,7 @@ fn launch(server: &Server) -> Running {
 }
 
 #[test]
+#[long]
 fn two_empty_servers_never_roll_back_a_survivor() {
     let ports = free_ports::<3>();
     let token = bootstrap_token();
@@ -200,6 +205,7 @@ fn mismatched_cluster_token_and_server_count_are_reported() {
 }
 
 #[test]
+#[long]
 fn strict_join_requires_every_listed_server() {
     let [unused, other, own] = free_ports::<3>();
     let first = bootstrap_server("s1", &[LOOPBACK]);

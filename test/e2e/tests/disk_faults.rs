@@ -3,7 +3,7 @@
 
 use prism_e2e::chaos::{Daemon, Shim, Tmpfs};
 use prism_e2e::{ExpectedSandboxes, Oracle, until};
-use prism_test_kit::assert_contains;
+use prism_test_kit::{assert_contains, long, needs};
 use rustix::io::Errno;
 use serde_json::{Value, json};
 
@@ -32,11 +32,8 @@ fn assert_refused_for_space(response: &prism_e2e::Response) {
 }
 
 #[test]
+#[needs(root)]
 fn a_full_disk_rejects_new_work_and_running_work_continues() {
-    if !rustix::process::geteuid().is_root() {
-        // Only root can mount a disk to fill. The tests below inject the same errors for any user.
-        prism_test_kit::skip_optional!("needs root");
-    }
     let disk = Tmpfs::new(16).expect("a small disk");
     let mut daemon = Daemon::new().with_data(&disk.path().join("data"));
     daemon.start().expect("it starts on a small disk");
@@ -83,6 +80,7 @@ fn a_full_disk_rejects_new_work_and_running_work_continues() {
 }
 
 #[test]
+#[long]
 fn the_supervisor_survives_journal_write_failures() {
     let shim = Shim::new().expect("a shim");
     let mut daemon = daemon_with_shim(&shim);
@@ -107,6 +105,7 @@ fn the_supervisor_survives_journal_write_failures() {
 }
 
 #[test]
+#[long]
 fn a_failed_sync_stops_prismd_without_losing_acknowledged_work() {
     for (call, error, expected) in [
         ("sync", Errno::IO, "cannot sync"),
@@ -142,6 +141,7 @@ fn a_failed_sync_stops_prismd_without_losing_acknowledged_work() {
 }
 
 #[test]
+#[long]
 fn a_slow_disk_is_tolerated_and_logged() {
     let shim = Shim::new().expect("a shim");
     let mut daemon = daemon_with_shim(&shim);
@@ -214,6 +214,7 @@ fn durable_files(data: &std::path::Path) -> Vec<(std::path::PathBuf, u64)> {
 }
 
 #[test]
+#[long]
 fn corruption_is_reported_with_file_and_offset_or_is_harmless() {
     let mut daemon = Daemon::new();
     daemon.start().expect("it starts");

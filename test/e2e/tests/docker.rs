@@ -7,9 +7,12 @@ mod podman;
 
 use prism_driver_kit::docker::DockerEngine;
 use prism_e2e::{Server, TestEnv};
+use prism_test_kit::{every_test, long, needs};
 
 use crate::services::{HELPERS, SHUTDOWN};
 use crate::workloads::{assert_clean_stop, script};
+
+every_test!(group(docker), needs(docker));
 
 /// Checks that the engine has no container, volume, network or network image left.
 pub(crate) const NO_DOCKER_LEFTOVERS: &str =
@@ -65,16 +68,19 @@ fn follow_example(kind: &str) {
 }
 
 #[test]
+#[long]
 fn the_container_example_is_healed_updated_rolled_back_and_removed() {
     follow_example("container");
 }
 
 #[test]
+#[needs(procps)]
 fn the_docker_example_is_healed_updated_rolled_back_and_removed() {
     follow_example("docker");
 }
 
 #[test]
+#[long]
 fn a_datagram_reaches_a_published_udp_port() {
     DockerNode::start().bash(
         "docker",
@@ -89,6 +95,8 @@ soon arrives; wl rm web"#,
 }
 
 #[test]
+#[long]
+#[needs(procps)]
 fn a_docker_container_resumes_if_prismd_dies_during_its_freeze() {
     let (engine, env) = (engine_with_registry(), TestEnv::new());
     let dir = TestEnv::repo("test/e2e/tests/volume_backups");

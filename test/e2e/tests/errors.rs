@@ -9,7 +9,7 @@ use std::path::Path;
 use std::process::Command;
 
 use prism_e2e::{Output, Server, SharedServer, TIMEOUT, TestEnv};
-use prism_test_kit::assert_contains;
+use prism_test_kit::{assert_contains, long};
 use serde_json::json;
 
 static SERVER: SharedServer = SharedServer::new();
@@ -311,6 +311,7 @@ fn server_startup_errors() {
 }
 
 #[test]
+#[long]
 fn damaged_or_newer_data_errors() {
     let mut server = Server::start();
     server.stop().expect(0);
@@ -390,6 +391,7 @@ fn supervisor_startup_error() {
 }
 
 #[test]
+#[long]
 fn pending_and_failure_reasons_link_to_a_page() {
     let server = Server::start_with(&["--pressure-threshold", "0"]);
     let id = server.submit(&json!({"job": "pressed", "command": ["true"]}));
@@ -490,6 +492,7 @@ fn codes(place: &TestEnv) -> Vec<(String, String)> {
 }
 
 #[test]
+#[long]
 fn every_error_code_has_a_test() {
     let place = TestEnv::new();
     let all = codes(&place);

@@ -6,9 +6,11 @@ use std::time::{Duration, Instant};
 
 use prism_e2e::cluster::{self, LOOPBACK, leader, peers, token};
 use prism_e2e::{Output, Response, Server, TestEnv, until};
-use prism_store_kit::etcd::{Certificates, Etcd, free_ports, has_etcd};
-use prism_test_kit::assert_contains;
+use prism_store_kit::etcd::{Certificates, Etcd, free_ports};
+use prism_test_kit::{assert_contains, every_test, long, needs};
 use serde_json::{Value, json};
+
+every_test!(group(etcd), needs(etcd));
 
 /// Maximum failover time: the killed leader's 5 s lease, plus a margin for a busy machine.
 const FAILOVER_MAX: Duration = Duration::from_secs(15);
@@ -81,10 +83,9 @@ fn try_get(server: &Server, path: &str) -> Option<Response> {
 }
 
 #[test]
+#[long]
+#[needs(etcd)]
 fn killing_the_leader_loses_nothing_and_work_continues() {
-    if !has_etcd() {
-        prism_test_kit::skip!("etcd is not installed");
-    }
     let etcd = Etcd::start(&[]);
     let mut first = bootstrap_server(&etcd, "/prism/");
     let job = first.submit(&json!({"job": "before", "command": ["true"], "resources": small()}));
@@ -154,10 +155,8 @@ fn killing_the_leader_loses_nothing_and_work_continues() {
 }
 
 #[test]
+#[needs(etcd)]
 fn a_stopped_or_removed_leader_hands_over_leadership() {
-    if !has_etcd() {
-        prism_test_kit::skip!("etcd is not installed");
-    }
     let etcd = Etcd::start(&[]);
     let mut first = bootstrap_server(&etcd, "/prism/");
     let mut second = joined(&etcd, "/prism/", &first, "s2");
@@ -190,10 +189,9 @@ fn a_stopped_or_removed_leader_hands_over_leadership() {
 }
 
 #[test]
+#[long]
+#[needs(etcd)]
 fn an_etcd_outage_loses_no_work() {
-    if !has_etcd() {
-        prism_test_kit::skip!("etcd is not installed");
-    }
     let mut etcd = Etcd::start(&[]);
     let mut server = bootstrap_server(&etcd, "/prism/");
     let pid = server.pid();
@@ -269,10 +267,9 @@ fn assert_outage_is_reported(server: &Server) {
 }
 
 #[test]
+#[long]
+#[needs(etcd)]
 fn a_full_etcd_rejects_work_with_a_hint_until_space_is_freed() {
-    if !has_etcd() {
-        prism_test_kit::skip!("etcd is not installed");
-    }
     let etcd = Etcd::start(&["--quota-backend-bytes", "16777216"]);
     let mut server = bootstrap_server(&etcd, "/prism/");
     let value = "x".repeat(100_000);
@@ -310,10 +307,9 @@ fn a_full_etcd_rejects_work_with_a_hint_until_space_is_freed() {
 }
 
 #[test]
+#[long]
+#[needs(etcd)]
 fn etcd_tls_and_credentials_are_read_from_the_config_file() {
-    if !has_etcd() {
-        prism_test_kit::skip!("etcd is not installed");
-    }
     let files = Certificates::new();
     let etcd = files.etcd();
     etcd.enable_auth("/team/");
@@ -501,10 +497,9 @@ fn check_damaged_record_rejected(first: &mut Server) {
 }
 
 #[test]
+#[long]
+#[needs(etcd)]
 fn foreign_or_mismatched_state_is_rejected() {
-    if !has_etcd() {
-        prism_test_kit::skip!("etcd is not installed");
-    }
     let etcd = Etcd::start(&[]);
     let mut first = bootstrap_server(&etcd, "/one/");
     let cluster = first.ctl(&["ca", "status", "-o", "json"]);

@@ -22,7 +22,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use prism_e2e::{Server, TestEnv};
-use prism_test_kit::assert_contains;
+use prism_test_kit::{assert_contains, long};
 use serde_json::Value;
 
 const SMALL: &str = "resources: {cpu: 100m, memory: 32Mi}\n";
@@ -37,6 +37,7 @@ fn submit_and_wait(server: &Server, text: &str) -> prism_e2e::Output {
 
 /// The output exceeds the log size limit, and the reader starts late.
 #[test]
+#[long]
 fn a_slow_reader_gets_all_that_a_command_prints() {
     let server = Server::start();
     server
@@ -104,6 +105,7 @@ fn every_view_shows_why_a_task_failed() {
 }
 
 #[test]
+#[long]
 fn uploads_preserve_mtime_order_and_permissions() {
     let env = TestEnv::new();
     let dir = env.work().join("src");
@@ -122,6 +124,7 @@ fn uploads_preserve_mtime_order_and_permissions() {
 }
 
 #[test]
+#[long]
 fn map_input_can_come_from_stdin_and_be_empty() {
     let server = Server::start();
     let map = |input: &[u8], more: &[&str]| {
@@ -145,6 +148,7 @@ fn map_input_can_come_from_stdin_and_be_empty() {
 }
 
 #[test]
+#[long]
 fn a_group_failure_does_not_block_the_next_round() {
     let server = Server::start();
     for (load, report) in [("true", 0), ("false", 1), ("true", 0)] {
@@ -158,6 +162,7 @@ fn a_group_failure_does_not_block_the_next_round() {
 }
 
 #[test]
+#[long]
 fn a_single_instance_job_waits_for_its_predecessor() {
     let server = Server::start();
     let text = format!(
@@ -177,6 +182,7 @@ fn a_single_instance_job_waits_for_its_predecessor() {
 }
 
 #[test]
+#[long]
 fn an_unschedulable_job_warns_and_job_wait_times_out() {
     let server = Server::start();
     let args = [

@@ -18,7 +18,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use case::Case;
 use plan::Action;
 use prism_e2e::TestEnv;
-use prism_test_kit::assert_contains;
+use prism_test_kit::{assert_contains, long};
 use report::Report;
 
 /// Number of concurrent cases. A case mostly waits for processes and the disk.
@@ -47,6 +47,7 @@ fn panic_message(panic: &(dyn std::any::Any + Send)) -> String {
 }
 
 #[test]
+#[long]
 fn nothing_acknowledged_is_lost_wherever_a_process_fails() {
     let cases = cases();
     let next = AtomicUsize::new(0);

@@ -4,8 +4,10 @@
 use std::process::Command;
 
 use prism_e2e::{Output, SharedServer, TIMEOUT, TestEnv};
-use prism_test_kit::assert_contains;
+use prism_test_kit::{assert_contains, every_test, long};
 use serde_json::{Value, json};
+
+every_test!(also_as_user);
 
 static SERVER: SharedServer = SharedServer::new();
 
@@ -107,6 +109,7 @@ fn assert_fits(place: &TestEnv, columns: u16, args: &[&str]) {
 }
 
 #[test]
+#[long]
 fn nothing_is_wider_than_80_columns() {
     let server = SERVER.get();
     let place = &server.place;
@@ -188,6 +191,7 @@ fn a_sandbox_terminal_supports_resize_and_ctrl_c() {
 }
 
 #[test]
+#[long]
 fn a_watched_list_redraws_until_interrupted() {
     let server = SERVER.get();
     server
@@ -219,6 +223,7 @@ fn a_watched_list_redraws_until_interrupted() {
 }
 
 #[test]
+#[long]
 fn colours_and_progress_bars_require_a_capable_terminal() {
     let server = SERVER.get();
     let place = &server.place;

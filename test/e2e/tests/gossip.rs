@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 
 use prism_e2e::cluster::{self, LOOPBACK, peer, peers};
 use prism_e2e::{Server, until};
-use prism_test_kit::assert_contains;
+use prism_test_kit::{assert_contains, every_test, long};
 use serde_json::{Value, json};
+
+every_test!(group(cluster));
 
 /// Starts another server and joins it to `first`.
 fn joined(first: &Server, name: &str, args: &[&str]) -> Server {
@@ -124,6 +126,7 @@ fn install_key(server: &Server) -> String {
 }
 
 #[test]
+#[long]
 fn key_rotation_under_load_reaches_every_server() {
     let first = bootstrap_server(&[]);
     let second = joined(&first, "s2", &[]);
@@ -195,6 +198,7 @@ fn key_rotation_under_load_reaches_every_server() {
 }
 
 #[test]
+#[long]
 fn a_dead_server_is_removed_only_if_fault_tolerance_remains() {
     let rule = ["--remove-gone-after=6s"];
     let first = bootstrap_server(&rule);
@@ -232,6 +236,7 @@ fn key_gauge(server: &Server, key: &str) -> Option<u64> {
 }
 
 #[test]
+#[long]
 fn gossip_survives_ca_rotation_and_its_keys_are_reencrypted() {
     let mut first = bootstrap_server(&[]);
     let mut second = joined(&first, "s2", &[]);

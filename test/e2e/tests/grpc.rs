@@ -1,8 +1,11 @@
 //! Tests the gRPC node service with third-party clients. Needs root.
 
 use prism_e2e::TestEnv;
+use prism_test_kit::{every_test, long, needs};
 
 use crate::docker::{bash_beside, engine_with_registry};
+
+every_test!(group(grpc), needs(docker));
 
 /// `agent FLAGS` starts a stand-alone node and issues a client certificate. `request` prints an apply.
 const HELPERS: &str = r#"endpoint=127.0.0.1:50051
@@ -26,6 +29,7 @@ fn bash(lines: &str) {
 }
 
 #[test]
+#[needs(curl, grpcurl)]
 fn grpcurl_drives_a_docker_node_through_reflection() {
     bash(
         r#"agent --docker-host $DOCKER_HOST
@@ -42,6 +46,7 @@ soon lacks . docker ps -aq"#,
 }
 
 #[test]
+#[needs(api_clients)]
 fn a_generated_python_client_drives_a_node_without_docker() {
     bash(
         r#"agent; python=/opt/prism-test/clients/bin/python
@@ -51,6 +56,7 @@ request | PYTHONPATH=. $python "$repo/test/e2e/tests/grpc/client.py" $endpoint"#
 }
 
 #[test]
+#[needs(curl, grpcurl)]
 fn a_compose_spec_runs_as_a_stack() {
     bash(
         r#"agent; soon returns HealthCheck {} healthy true
@@ -79,6 +85,8 @@ returns DeleteWorkload "$shop" existed true; soon fails NotFound call GetWorkloa
 }
 
 #[test]
+#[long]
+#[needs(curl, grpcurl)]
 fn a_worker_serves_its_own_node_and_reports_an_outage() {
     bash(include_str!("grpc/worker.sh"));
 }

@@ -12,9 +12,12 @@ mod vms;
 mod workloads;
 
 use prism_e2e::Server;
+use prism_test_kit::every_test;
 
 use crate::sandboxes::Isolation;
 use crate::workloads::assert_clean_stop;
+
+every_test!(group(guests), needs(qemu));
 
 /// The output of `test/guests/build.sh`.
 const GUESTS: &str = "/opt/prism-test/guests";

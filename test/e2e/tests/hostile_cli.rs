@@ -4,6 +4,9 @@
 use std::os::unix::fs::PermissionsExt;
 
 use prism_e2e::{Output, TestEnv};
+use prism_test_kit::every_test;
+
+every_test!(long);
 
 /// Invalid `prismctl` command lines.
 const INVALID_ARGS: &[&[&str]] = &[

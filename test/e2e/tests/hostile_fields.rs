@@ -1,7 +1,10 @@
 //! Tests that a request field with an invalid type, range or format is rejected and named in the error.
 
 use prism_e2e::{RejectionChecker, Server};
+use prism_test_kit::every_test;
 use serde_json::{Value, json};
+
+every_test!(long);
 
 /// Rows of field name, text expected in the error, and invalid values as JSON text.
 type Fields = &'static [(&'static str, &'static str, &'static [&'static str])];

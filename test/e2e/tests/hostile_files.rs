@@ -1,7 +1,7 @@
 //! Tests that an invalid or hostile spec file starts nothing, reports the line or field, and exits with code 2.
 
 use prism_e2e::{Server, TestEnv};
-use prism_test_kit::assert_contains;
+use prism_test_kit::{assert_contains, long};
 
 /// Rows of file name, content and text expected in the error.
 const CASES: &[(&str, &str, &str)] = &[
@@ -537,6 +537,7 @@ fn check_rejection(place: &TestEnv, name: &str, content: &[u8], expected: &str) 
 }
 
 #[test]
+#[long]
 fn invalid_specs_are_rejected_with_a_location_and_start_nothing() {
     let place = TestEnv::new();
     let cases = CASES
@@ -573,6 +574,7 @@ fn symlinks_cannot_upload_files_outside_the_spec_directory() {
 }
 
 #[test]
+#[long]
 fn a_rejected_spec_creates_no_job() {
     let server = Server::start();
     for (name, content, expected) in CASES.iter().step_by(5) {

@@ -5,6 +5,9 @@ use std::net::{Shutdown, TcpStream};
 use std::time::Duration;
 
 use prism_e2e::{RejectionChecker, Server};
+use prism_test_kit::every_test;
+
+every_test!(long);
 
 /// Malformed request heads, which must get a 4xx status or a closed connection. `{a}` is the
 /// authorization header, including its line ending.

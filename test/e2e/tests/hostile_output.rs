@@ -2,7 +2,10 @@
 //! programs.
 
 use prism_e2e::{Server, until};
+use prism_test_kit::every_test;
 use serde_json::{Value, json};
+
+every_test!(long);
 
 /// Invalid or unusual result lines from a sweep runner, as `printf` format strings.
 const LAST_LINES: &[&str] = &[

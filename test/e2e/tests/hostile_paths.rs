@@ -1,7 +1,10 @@
 //! Tests that injection attempts in IDs, paths, queries, cursors and keys are rejected.
 
 use prism_e2e::{RejectionChecker, Server};
+use prism_test_kit::{every_test, long};
 use serde_json::json;
+
+every_test!(also_as_user);
 
 /// Invalid or unknown IDs, as they appear in a URL.
 const INVALID_IDS: &[&str] = &[
@@ -151,6 +154,7 @@ const INVALID_READS: &[(&str, u16)] = &[
 ];
 
 #[test]
+#[long]
 fn invalid_ids_and_queries_are_rejected() {
     let server = Server::start();
     let mut checker = RejectionChecker::new(&server);
@@ -190,6 +194,7 @@ fn invalid_ids_and_queries_are_rejected() {
 }
 
 #[test]
+#[long]
 fn methods_and_routes_that_do_not_exist_are_refused() {
     let server = Server::start();
     let mut checker = RejectionChecker::new(&server);
@@ -266,6 +271,7 @@ fn invalid_idempotency_keys_are_rejected() {
 }
 
 #[test]
+#[long]
 fn file_paths_cannot_escape_the_sandbox() {
     let server = Server::start();
     let id = server.sandbox();

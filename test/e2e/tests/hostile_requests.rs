@@ -1,6 +1,7 @@
 //! Tests that an invalid or hostile request gets a 4xx with a reason, changes nothing and leaves the server healthy.
 
 use prism_e2e::{Response, Server, SharedServer};
+use prism_test_kit::long;
 use serde_json::{Value, json};
 
 static SERVER: SharedServer = SharedServer::new();
@@ -136,6 +137,7 @@ const INVALID_BODIES: &[(&str, &str)] = &[
 ];
 
 #[test]
+#[long]
 fn invalid_specs_are_rejected_with_the_field_name() {
     let server = SERVER.get();
     let deep = format!(
@@ -186,6 +188,7 @@ fn an_unknown_field_is_refused_with_the_nearest_known_one() {
 }
 
 #[test]
+#[long]
 fn paths_queries_and_methods_that_do_not_exist_are_refused() {
     let server = SERVER.get();
     let id = "01k8z3v6m0000000000000000a";
@@ -236,6 +239,7 @@ fn paths_queries_and_methods_that_do_not_exist_are_refused() {
 }
 
 #[test]
+#[long]
 fn invalid_headers_and_non_job_bodies_are_rejected() {
     let server = SERVER.get();
     let api = server.api();

@@ -1,6 +1,7 @@
 //! Tests that invalid tokens are rejected without revealing which tokens exist.
 
 use prism_e2e::{Api, RejectionChecker, Server};
+use prism_test_kit::long;
 use serde_json::json;
 
 /// Invalid `authorization` header values. `{t}` is the token, `{i}` its ID and `{s}` its secret.
@@ -55,6 +56,7 @@ const INVALID_HEADERS: &[&str] = &[
 ];
 
 #[test]
+#[long]
 fn only_one_well_formed_bearer_token_authenticates() {
     let server = Server::start();
     let token = server.api().token.clone().expect("dev makes a token");

@@ -8,6 +8,10 @@ mod streams;
 mod subjects;
 mod webhooks;
 
+use prism_test_kit::every_test;
+
+every_test!(group(clients));
+
 /// Bash prelude that starts a server at `$api`. `$here` is the `http_api` directory, which holds the helper programs.
 const PRELUDE: &str = concat!(
     "here='",

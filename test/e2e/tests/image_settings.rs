@@ -2,10 +2,13 @@
 
 use prism_e2e::TestEnv;
 
+use crate::host_image::HOST_IMAGE;
+
 fn with_image(lines: &str) {
     TestEnv::new().bash(
         &[
             include_str!("projects/words.sh"),
+            HOST_IMAGE,
             include_str!("image_settings.sh"),
             lines,
         ]

@@ -8,8 +8,10 @@ use prism_e2e::cluster::{
     IGNORE_PRESSURE, Worker, bootstrap_server, joined, joined_at, leader, peers, token,
 };
 use prism_e2e::{Server, until};
-use prism_test_kit::assert_contains;
+use prism_test_kit::{assert_contains, every_test, long};
 use serde_json::{Value, json};
+
+every_test!(group(cluster));
 
 /// Waits until `n` servers are voters and alive in gossip.
 fn wait_for_voters(server: &Server, n: usize) {
@@ -62,6 +64,7 @@ fn wait_for_new_leader(servers: &BTreeMap<&str, Server>, killed: &str) {
 }
 
 #[test]
+#[long]
 fn an_ipv6_only_cluster_runs_work_and_survives_leader_loss() {
     let v6_args = ["--serf=[::1]:0", "--api=[::1]:0"];
     let first = bootstrap_server("s1", &[IGNORE_PRESSURE, v6_args[0], v6_args[1]]);

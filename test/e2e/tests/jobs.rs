@@ -1,8 +1,10 @@
 //! Tests that jobs follow their specs and that the CLI and API report a reason for every failure.
 
 use prism_e2e::{Server, SharedServer, TestEnv, until};
-use prism_test_kit::assert_contains;
+use prism_test_kit::{assert_contains, every_test, long};
 use serde_json::{Value, json};
+
+every_test!(also_as_user);
 
 static SERVER: SharedServer = SharedServer::new();
 
@@ -56,6 +58,7 @@ fn the_hello_job_says_hello_from_every_task() {
 }
 
 #[test]
+#[long]
 fn a_map_job_gives_a_result_for_every_line_of_its_file() {
     let place = TestEnv::new();
     let out = place
@@ -89,6 +92,7 @@ fn each_task_in_a_task_list_has_its_own_command_and_environment() {
 }
 
 #[test]
+#[long]
 fn a_failing_task_is_retried_up_to_the_limit() {
     let server = SERVER.get();
     let extra = json!({"retries": 2, "backoff": {"initial": "10ms", "max": "20ms"}});
@@ -106,6 +110,7 @@ fn a_failing_task_is_retried_up_to_the_limit() {
 }
 
 #[test]
+#[long]
 fn each_way_to_fail_has_its_own_reason() {
     let server = SERVER.get();
     let python = "exec python3 -c 'x = bytearray(1 << 28); print(len(x))'";
@@ -134,6 +139,7 @@ fn each_way_to_fail_has_its_own_reason() {
 }
 
 #[test]
+#[long]
 fn cli_exits_with_1_for_a_failed_job_and_3_for_a_partial_one() {
     let server = SERVER.get();
     let submit = |name: &str, command: &str| {
@@ -149,6 +155,7 @@ fn cli_exits_with_1_for_a_failed_job_and_3_for_a_partial_one() {
 }
 
 #[test]
+#[long]
 fn a_job_waits_for_its_dependencies_and_fails_with_them() {
     let server = SERVER.get();
     let first = server.submit(&job(
@@ -198,6 +205,7 @@ fn cancelling_a_job_cancels_its_tasks() {
 }
 
 #[test]
+#[long]
 fn a_paused_job_schedules_no_tasks_until_resumed() {
     let server = SERVER.get();
     let id = server.submit(&job(
@@ -256,6 +264,7 @@ fn job_retry_reruns_failed_tasks() {
 }
 
 #[test]
+#[long]
 fn concurrency_is_never_exceeded() {
     let server = SERVER.get();
     // Each task reports its start and end time. At most two of these intervals may overlap.
@@ -305,6 +314,7 @@ fn stdout_stderr_and_usage_are_retained_after_a_job_finishes() {
 }
 
 #[test]
+#[long]
 fn a_million_tasks_are_accepted_in_one_small_request() {
     let server = SERVER.get();
     let id = server.submit(&job(

@@ -4,7 +4,9 @@
 use prism_e2e::cluster::{bootstrap_server, token, voters, wait_healthy};
 use prism_e2e::net::{connect_machines, run_in_netns};
 use prism_e2e::{Server, TestEnv, until};
-use prism_test_kit::assert_contains;
+use prism_test_kit::{assert_contains, every_test, needs};
+
+every_test!(group(networks));
 
 /// Creates one unconnected multicast interface. Kernels without the dummy driver use a veth pair,
 /// whose ends must both be up.
@@ -19,6 +21,7 @@ ip link set lan0 up multicast on
 ip route add 224.0.0.0/4 dev lan0";
 
 #[test]
+#[needs(root, iproute2)]
 fn machines_find_their_servers_by_mdns() {
     run_in_netns("lan::machines_find_their_servers_by_mdns", check_discovery);
 }

@@ -30,6 +30,8 @@ mod golden_terminal;
 mod gossip;
 mod grpc;
 mod guests;
+mod harness;
+mod host_image;
 mod hostile_cli;
 mod hostile_fields;
 mod hostile_files;
@@ -79,3 +81,7 @@ mod vault;
 mod verify;
 mod volume_backups;
 mod workloads;
+
+use prism_test_kit::every_test;
+
+every_test!(group(e2e));

@@ -5,8 +5,10 @@ use std::collections::BTreeMap;
 
 use prism_e2e::cluster::{LOOPBACK, Worker, node, nodes, token};
 use prism_e2e::{Output, Server, TestEnv, until};
-use prism_test_kit::assert_contains;
+use prism_test_kit::{assert_contains, every_test, long};
 use serde_json::json;
+
+every_test!(group(cluster));
 
 /// Starts a worker whose join must fail with exit code `code`, and returns its stderr.
 #[track_caller]
@@ -17,6 +19,7 @@ fn join_error(worker: &mut Worker, address: &str, token: &str, code: i32) -> Str
 }
 
 #[test]
+#[long]
 fn work_survives_killing_the_worker_and_the_server() {
     let mut server = Server::start_with(&[LOOPBACK]);
     let server_node = nodes(&server)[0]["name"]
@@ -86,6 +89,7 @@ fn work_survives_killing_the_worker_and_the_server() {
 /// Restarts each side of a session in turn, and changes the desired state while they are
 /// disconnected. Desired work must keep running without a restart, and the rest must be stopped.
 #[test]
+#[long]
 fn a_reconnected_worker_keeps_desired_work_and_stops_the_rest() {
     const KEPT: u64 = 30;
     const DROPPED: u64 = 10;
@@ -363,6 +367,7 @@ fn draining_a_node_reschedules_its_tasks() {
 }
 
 #[test]
+#[long]
 fn a_lost_attempt_names_its_node_and_cause() {
     let server = Server::start_with(&[LOOPBACK, "--name=s1", "--node-lease=6s"]);
     let mut worker = Worker::joined(&server, "w1", &["--node-lease=6s"]);

@@ -6,7 +6,10 @@ use std::net::TcpStream;
 use std::thread;
 
 use prism_e2e::{Api, Server, until};
+use prism_test_kit::every_test;
 use serde_json::json;
+
+every_test!(long, also_as_user);
 
 /// Maximum memory that hostile or rejected requests may add to an idle server, in KiB.
 const GROWTH_KIB_MAX: u64 = 64 << 10;

@@ -1,6 +1,9 @@
 //! Tests that common Debian programs give the same output inside and outside a sandbox. Needs root.
 
 use prism_e2e::SharedServer;
+use prism_test_kit::{every_test, needs};
+
+every_test!(group(programs), needs(root));
 
 static SERVER: SharedServer = SharedServer::new();
 
@@ -23,6 +26,7 @@ same "$(sb exec "$box" -- sh -ec 'tar xf f.tar; stat -c %u f')" 1234; sb rm "$bo
 }
 
 #[test]
+#[needs(postgres)]
 fn postgresql() {
     assert_same_output(
         "postgresql",
@@ -32,6 +36,7 @@ pg_ctl -s -D db -o "-h '' -k $PWD" -l log start; trap 'pg_ctl -s -D db stop' EXI
 }
 
 #[test]
+#[needs(redis)]
 fn redis() {
     assert_same_output(
         "redis",
@@ -41,6 +46,7 @@ redis-cli -s s incr n; redis-cli -s s shutdown save; wait; ls dump.rdb"#,
 }
 
 #[test]
+#[needs(curl, nginx)]
 fn nginx() {
     assert_same_output(
         "nginx",
@@ -51,6 +57,7 @@ nginx -p "$PWD" -e log -c conf; trap 'kill $(cat p)' EXIT; curl -sS -w '%{conten
 }
 
 #[test]
+#[needs(common_programs)]
 fn java() {
     assert_same_output(
         "java",
@@ -59,6 +66,7 @@ fn java() {
 }
 
 #[test]
+#[needs(node)]
 fn node() {
     assert_same_output(
         "node",
@@ -68,6 +76,7 @@ console.log(await (await fetch("http://127.0.0.1:" + s.address().port)).text());
 }
 
 #[test]
+#[needs(common_programs)]
 fn go() {
     assert_same_output(
         "go",
@@ -76,6 +85,7 @@ fn go() {
 }
 
 #[test]
+#[needs(common_programs)]
 fn r() {
     assert_same_output(
         "r",
@@ -94,6 +104,7 @@ git clone -q "$(grep -o 'http://[0-9.:]*' log)/a/.git" b; git -C b log --format=
 }
 
 #[test]
+#[needs(chromium)]
 fn chromium() {
     assert_same_output(
         "chromium",
@@ -103,6 +114,7 @@ chromium --headless --no-sandbox --host-resolver-rules='MAP * ~NOTFOUND' --dump-
 }
 
 #[test]
+#[needs(common_programs)]
 fn tmux() {
     assert_same_output(
         "tmux",
@@ -111,6 +123,7 @@ fn tmux() {
 }
 
 #[test]
+#[needs(common_programs)]
 fn gdb() {
     assert_same_output(
         "gdb",
@@ -119,6 +132,7 @@ fn gdb() {
 }
 
 #[test]
+#[needs(sqlite3)]
 fn sqlite() {
     assert_same_output(
         "sqlite",
@@ -127,6 +141,7 @@ fn sqlite() {
 }
 
 #[test]
+#[needs(common_programs)]
 fn ffmpeg() {
     assert_same_output(
         "ffmpeg",
@@ -135,6 +150,7 @@ fn ffmpeg() {
 }
 
 #[test]
+#[needs(common_programs)]
 fn pandoc() {
     assert_same_output(
         "pandoc",
@@ -144,6 +160,7 @@ fn pandoc() {
 
 /// Compares only the executed programs, because the number of lines per system call depends on scheduling.
 #[test]
+#[needs(common_programs)]
 fn strace() {
     assert_same_output(
         "strace",
@@ -152,6 +169,7 @@ fn strace() {
 }
 
 #[test]
+#[needs(common_programs)]
 fn make_with_a_sanitizer() {
     assert_same_output(
         "make_with_a_sanitizer",
@@ -168,6 +186,7 @@ fn python() {
 }
 
 #[test]
+#[needs(common_programs)]
 fn fonts() {
     assert_same_output("fonts", r#"fc-match sans; fc-match monospace"#);
 }
@@ -178,6 +197,7 @@ fn lscpu() {
 }
 
 #[test]
+#[needs(common_programs)]
 fn perl() {
     assert_same_output(
         "perl",

@@ -6,7 +6,10 @@ use std::time::Instant;
 
 use prism_e2e::chaos::{Daemon, Load, LoadStats, Random, work};
 use prism_e2e::{Api, ExpectedSandboxes, Leftovers, Oracle, Process, TestEnv, until};
+use prism_test_kit::{every_test, long};
 use serde_json::Value;
+
+every_test!(also_as_user);
 
 /// Number of rounds, given the counts for root and for the repeat run as an unprivileged user. One
 /// sixth without `--long`.
@@ -177,16 +180,19 @@ fn shutdown(daemon: &mut Daemon, leftovers: &Leftovers) {
 }
 
 #[test]
+#[long]
 fn prismd_is_killed_under_load_and_nothing_is_lost() {
     recover(Victim::Prismd, rounds(80, 24));
 }
 
 #[test]
+#[long]
 fn the_supervisor_is_killed_under_load_and_its_work_is_retried() {
     recover(Victim::Supervisor, rounds(50, 14));
 }
 
 #[test]
+#[long]
 fn both_are_killed_under_load_and_nothing_is_lost() {
     recover(Victim::Both, rounds(40, 12));
 }

@@ -5,8 +5,10 @@ use std::path::Path;
 
 use prism_e2e::cluster::{self, LOOPBACK, Worker, bootstrap_server, peers, voters};
 use prism_e2e::{Output, Server, until};
-use prism_test_kit::assert_contains;
+use prism_test_kit::{assert_contains, every_test, long};
 use serde_json::{Value, json};
+
+every_test!(group(cluster));
 
 /// Joins another server on a fixed port, so that its peers can reach it after a restart.
 fn joined(first: &Server, name: &str) -> Server {
@@ -54,6 +56,7 @@ fn recover(server: &Server, yes: bool) -> Output {
 }
 
 #[test]
+#[long]
 fn a_lone_survivor_recovers_and_rejects_returning_servers() {
     let mut servers = three_servers();
     let worker = Worker::joined(&servers["s1"], "w1", &[]);
@@ -258,6 +261,7 @@ fn check_invalid_backups(server: &Server, backup: &Path) {
 }
 
 #[test]
+#[long]
 fn an_encrypted_backup_requires_its_passphrase() {
     let old = Server::start();
     let secret = json!({

@@ -1,6 +1,9 @@
 //! Tests the behaviour that only the remote-only `prismctl` has. Run with `cargo xtask test remote-cli`.
 
 use prism_e2e::{Server, TestEnv};
+use prism_test_kit::every_test;
+
+every_test!(group(remote_cli), also_with_remote_cli);
 
 fn script(lines: &str) -> String {
     let check = "[[ $(prismctl doctor) = *remote-only* ]] || skip 'needs the remote-only prismctl'";
@@ -35,7 +38,7 @@ fn run_uploads_files_and_prints_the_output() {
 #[test]
 fn doctor_passes_with_a_server() {
     Server::start().bash(&script(
-        "prismctl doctor -o json | jq -e '.contexts[0].works and .sandboxes == false'",
+        r#"same "$(prismctl doctor -o json | field '[contexts[0].works, sandboxes]')" '[true,false]'"#,
     ));
 }
 

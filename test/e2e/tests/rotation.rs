@@ -14,8 +14,10 @@ use prism_e2e::cluster::{
     IGNORE_PRESSURE, LOOPBACK, Worker, joined, state, token, voters, wait_healthy,
 };
 use prism_e2e::{Server, until, until_within};
-use prism_test_kit::assert_contains;
+use prism_test_kit::{assert_contains, every_test};
 use serde_json::{Value, json};
+
+every_test!(group(cluster));
 
 fn status(server: &Server) -> Value {
     let response = server.api().try_send("GET", "/api/v1/ca", &[], b"");

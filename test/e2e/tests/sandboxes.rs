@@ -13,6 +13,9 @@ mod ports;
 mod usage;
 
 use prism_e2e::Server;
+use prism_test_kit::every_test;
+
+every_test!(also_with_remote_cli, also_as_user);
 
 const ISOLATION: Isolation = Isolation {
     name: "sandbox",

@@ -1,8 +1,13 @@
 //! Tests scheduled jobs against the real clock.
 
+use prism_test_kit::{every_test, long};
+
 use crate::workloads::on_one_node;
 
+every_test!(also_with_remote_cli);
+
 #[test]
+#[long]
 fn a_schedule_runs_its_job_when_it_is_due() {
     on_one_node(
         r#"mkdir -m 777 data

@@ -7,8 +7,10 @@ use std::time::Duration;
 
 use prism_e2e::cluster::{LOOPBACK, bootstrap_server, joined, leader, nodes, peers, voters};
 use prism_e2e::{Server, until};
-use prism_test_kit::assert_contains;
+use prism_test_kit::{assert_contains, every_test, long};
 use serde_json::json;
+
+every_test!(group(cluster));
 
 /// Starts three servers and waits until all are healthy voters.
 fn three_servers() -> BTreeMap<&'static str, Server> {
@@ -100,6 +102,7 @@ fn killing_the_leader_loses_nothing_and_work_continues() {
 }
 
 #[test]
+#[long]
 fn without_a_majority_writes_fail_and_stale_reads_work() {
     let mut servers = three_servers();
     servers.get_mut("s1").expect("there").kill();
@@ -139,6 +142,7 @@ fn without_a_majority_writes_fail_and_stale_reads_work() {
 }
 
 #[test]
+#[long]
 fn servers_leave_gracefully_and_cannot_rejoin_without_their_store() {
     let mut servers = three_servers();
     // A gracefully stopped leader transfers leadership before it exits.
@@ -173,6 +177,7 @@ fn servers_leave_gracefully_and_cannot_rejoin_without_their_store() {
 }
 
 #[test]
+#[long]
 fn a_stopping_leader_hands_over_before_slow_requests_end() {
     let mut servers = three_servers();
     let mut first = servers.remove("s1").expect("the founder");

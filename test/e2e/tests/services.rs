@@ -1,4 +1,4 @@
-//! Tests the service network, published ports and routes. Each test has its own network namespace. Needs root.
+//! Tests the service network, published ports and routes. Each test has its own network namespace.
 
 mod https;
 mod metrics;
@@ -9,9 +9,12 @@ mod stop_order;
 mod traffic;
 
 use prism_e2e::TestEnv;
+use prism_test_kit::every_test;
 
-use crate::attachments::{AS_ROOT, AS_USER, on_machine_as};
+use crate::attachments::{AS_ROOT, AS_USER, accounts, on_machine_as};
 use crate::workloads::script;
+
+every_test!(group(services), needs(namespaces));
 
 pub(crate) const HELPERS: &str = include_str!("services/helpers.sh");
 pub(crate) const THREE_NODES: &str = include_str!("services/three-nodes.sh");
@@ -19,14 +22,14 @@ pub(crate) const THREE_NODES: &str = include_str!("services/three-nodes.sh");
 /// Stops all nodes and checks that `prismd end` leaves no proxy or router.
 pub(crate) const SHUTDOWN: &str = r#"
 for node in "${workers[@]}" s1; do power_off $node; done
-soon ends 1 pgrep -f " (proxy|router) $PWD/"
+soon ends 1 find-pids " (proxy|router) $PWD/"
 shopt -s nullglob; lacks 'panicked at' cat *.log */data/proxy/*.log"#;
 
 /// Runs a script that starts its own nodes.
 pub(crate) fn run_as(account: &str, lines: &str) {
     // The ordinary account may be unable to read the checkout.
     let prepare = format!(
-        "cp -r '{}'/*.py '{}' .",
+        "cp -r '{}'/*.py '{}' \"$(type -P http-request)\" .",
         TestEnv::repo("test/e2e/tests/services"),
         TestEnv::repo("examples/stack"),
     );
@@ -37,7 +40,8 @@ pub(crate) fn run_as(account: &str, lines: &str) {
     );
 }
 
-fn run_as_both(lines: &str) {
-    run_as(AS_ROOT, lines);
-    run_as(AS_USER, lines);
+pub(crate) fn run_as_both(lines: &str) {
+    for account in accounts() {
+        run_as(account, lines);
+    }
 }

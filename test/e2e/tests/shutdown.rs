@@ -3,9 +3,11 @@
 use std::time::Duration;
 
 use prism_e2e::{Leftovers, Server, until};
-use prism_test_kit::assert_contains;
+use prism_test_kit::{assert_contains, every_test, long};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
+
+every_test!(also_as_user);
 
 #[test]
 fn a_task_and_a_sandbox_outlive_prismd() {
@@ -52,6 +54,7 @@ fn a_task_and_a_sandbox_outlive_prismd() {
 
 /// The worker starts only once the supervisor responds, which this test delays beyond the node lease.
 #[test]
+#[long]
 fn a_slow_restart_does_not_rerun_tasks() {
     let mut server = Server::start();
     let resources = json!({"cpu": "100m", "memory": "32Mi"});
@@ -80,6 +83,7 @@ fn a_slow_restart_does_not_rerun_tasks() {
 }
 
 #[test]
+#[long]
 fn job_wait_survives_a_server_restart() {
     let mut server = Server::with_args(&["--bootstrap"]);
     server.restart();
@@ -128,6 +132,7 @@ fn graceful_shutdown_leaks_nothing() {
 
 /// A caller may stop the server as soon as it reports being ready.
 #[test]
+#[long]
 fn shutdown_immediately_after_startup_is_clean() {
     for _ in 0..8 {
         let mut server = Server::start();
@@ -164,6 +169,7 @@ fn prismd_end_stops_the_work_of_a_stopped_server() {
 
 /// Idle state left by `prismctl run` must not make `prismd end` overlook a running server.
 #[test]
+#[long]
 fn prismd_end_reports_a_running_server_despite_earlier_local_runs() {
     let place = prism_e2e::TestEnv::new();
     let job = prism_e2e::TestEnv::repo("examples/hello-job/job.yaml");
@@ -205,6 +211,7 @@ fn a_second_server_does_not_change_the_current_context() {
 }
 
 #[test]
+#[long]
 fn a_restart_replaces_a_supervisor_that_runs_nothing() {
     let mut server = Server::with_args(&["--bootstrap", "--serf=127.0.0.1:0"]);
     server.restart();

@@ -6,8 +6,11 @@ use std::fs;
 use prism_e2e::cluster::{Worker, nodes, token, wait_healthy};
 use prism_e2e::net::{self, connect_machines, run_in_netns};
 use prism_e2e::{Server, TestEnv, until};
+use prism_test_kit::{every_test, needs};
 use rustix::process::Signal;
 use serde_json::{Value, json};
+
+every_test!(group(networks));
 
 /// Task script that repeatedly prints its fencing token and the time.
 const STAMP_SCRIPT: &str = "while :; do echo \"$PRISM_FENCE $(date +%s%N)\"; sleep 0.05; done";
@@ -16,6 +19,7 @@ const STAMP_SCRIPT: &str = "while :; do echo \"$PRISM_FENCE $(date +%s%N)\"; sle
 const BEYOND_LEASE_NANOS: u64 = 18_000_000_000;
 
 #[test]
+#[needs(root, iproute2)]
 fn attempts_never_overlap_and_fencing_tokens_increase() {
     let name = "single_instance::attempts_never_overlap_and_fencing_tokens_increase";
     run_in_netns(name, check_failovers);

@@ -6,7 +6,10 @@ use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 use prism_e2e::{RejectionChecker, Server, TIMEOUT};
+use prism_test_kit::every_test;
 use serde_json::json;
+
+every_test!(long);
 
 fn connect(server: &Server) -> TcpStream {
     let stream = TcpStream::connect(&server.api().address).expect("it listens");

@@ -5,8 +5,11 @@ use std::time::{Duration, Instant};
 
 use prism_e2e::cluster::{LOOPBACK, Worker, wait_healthy};
 use prism_e2e::{Server, until};
+use prism_test_kit::{every_test, long};
 use rustix::process::Signal;
 use serde_json::{Value, json};
+
+every_test!(group(cluster));
 
 /// Time limit for the first request to an unresponsive node: 8 s to detect it, plus a margin for a busy machine.
 const DETECTION_MAX: Duration = Duration::from_secs(14);
@@ -23,6 +26,7 @@ fn get_unavailable(server: &Server, path: &str) -> (Value, Duration) {
 }
 
 #[test]
+#[long]
 fn requests_to_an_unresponsive_node_fail_fast_and_name_it() {
     let server = Server::start_with(&[LOOPBACK]);
     let server_node = server.api().get("/api/v1/nodes").expect(200).json();

@@ -1,10 +1,12 @@
 //! Tests `prismctl ssh` and its generated configuration with the OpenSSH client and rsync.
 
 use prism_e2e::Server;
+use prism_test_kit::{every_test, needs};
+
+every_test!(needs(ssh), also_with_remote_cli);
 
 /// Installs the configuration for a `prismctl` whose path needs every kind of quoting.
 const SETUP: &str = r#"
-for tool in ssh scp sftp rsync curl; do command -v $tool > /dev/null || skip "$tool is not installed"; done
 bin="$PWD/a b\\'c\"%h \$d #e"; mkdir "$bin"; ln -s "$(command -v prismctl)" "$bin"; PATH=$bin:$PATH
 HOME=$PWD prismctl ssh --install; grep -F %%h .ssh/config; config=$PWD/.ssh/config
 ssh() { command ssh -F "$config" "$@"; }
@@ -73,6 +75,7 @@ soon inside 'test -e hung-up'
 }
 
 #[test]
+#[needs(rsync)]
 fn scp_sftp_and_rsync_copy_to_the_working_directory() {
     with_ssh(
         r#"
@@ -89,6 +92,7 @@ fails 'No such file' scp box.prism:missing .
 }
 
 #[test]
+#[needs(curl)]
 fn forwards_and_sessions_share_a_connection_without_blocking_each_other() {
     with_ssh(
         r#"

@@ -1,15 +1,18 @@
-//! Tests that deploys keep the data in relative binds, and leave other projects alone. Needs root.
+//! Tests that deploys keep the data in relative binds, and leave other projects alone.
 
 use prism_driver_kit::docker::DockerEngine;
+use prism_test_kit::{every_test, long, needs};
 
 use crate::attachments::{AS_ROOT, AS_USER};
 use crate::services::run_as;
-use crate::stacks::run_with_docker;
+use crate::stacks::{TINY_IMAGE, run_with_docker};
+
+every_test!(group(stacks), needs(namespaces, tun));
 
 const POSTGRES: &str = include_str!("stacks/postgres-bind.sh");
 
 fn run(lines: &str) {
-    run_as(AS_ROOT, &[include_str!("stacks/binds.sh"), lines].concat());
+    run_as(AS_ROOT, &[TINY_IMAGE, lines].concat());
 }
 
 #[test]
@@ -25,6 +28,8 @@ stack two down --volumes; test -f one/app/data/db; test -f two/app/data/new"#);
 }
 
 #[test]
+#[long]
+#[needs(root)]
 fn a_cluster_backup_and_its_restore_report_a_mounted_directory() {
     run(
         r#"project one; stack one up; inside sh -c 'echo row > /data/db'
@@ -41,11 +46,11 @@ stack one up --accept-data-loss; same "$(inside cat /data/db)" row; restore"#,
 fn emptying_the_source_of_a_copy_deletes_nothing() {
     run(
         r#"project one; data=one/app/data; mkdir -p $data/empty; echo row > $data/db
-chmod 640 $data/db; chown 70:71 $data/db; touch -d @1000 $data/db
+chmod 640 $data/db; [ $UID != 0 ] || chown $user:$group $data/db; touch -d @1000 $data/db
 says 'is a copy' stack one up --binds copy
 touch $data/db; says unchanged stack one up
 rm -r $data/*; says 'not applied' stack one up
-same "$(inside stat -c '%a %u:%g %Y' /data/db)" '640 70:71 1000'; inside test -d /data/empty"#,
+same "$(inside stat -c '%a %u:%g %Y' /data/db)" "640 $user:$group 1000"; inside test -d /data/empty"#,
     );
 }
 
@@ -53,7 +58,8 @@ same "$(inside stat -c '%a %u:%g %Y' /data/db)" '640 70:71 1000'; inside test -d
 fn a_client_with_another_directory_at_the_same_path_gets_a_copy() {
     run(
         r#"project one; project two; mkdir two/app/data; echo client > two/app/data/db
-unshare -m sh -ec 'mount --bind two one; cd one/app; prismctl stack up'
+[ $UID = 0 ] || user_namespace='--map-current-user --keep-caps'
+unshare ${user_namespace:-} -m sh -ec 'mount --bind two one; cd one/app; prismctl stack up'
 same "$(inside cat /data/db)" client; test ! -e one/app/data"#,
     );
 }
@@ -66,8 +72,10 @@ stack two up -p second; inside true"#);
 }
 
 #[test]
+#[long]
+#[needs(root, stack_example, uidmap)]
 fn postgres_keeps_its_bind_on_prisms_engine() {
-    let subordinate_ids = "echo prism-test:200000:65536 > ids; mount --bind ids /etc/subuid; mount --bind ids /etc/subgid\n";
+    let subordinate_ids = "echo nobody:200000:65536 > ids; mount --bind ids /etc/subuid; mount --bind ids /etc/subgid\n";
     for account in [AS_ROOT.to_owned(), [subordinate_ids, AS_USER].concat()] {
         run_as(
             &account,
@@ -77,6 +85,8 @@ fn postgres_keeps_its_bind_on_prisms_engine() {
 }
 
 #[test]
+#[long]
+#[needs(docker, stack_example)]
 fn postgres_keeps_its_bind_on_docker() {
     let prepare = "engine=docker; cp -r \"$repo/examples/stack\" .\n";
     run_with_docker(&DockerEngine::start(), &[prepare, POSTGRES].concat());

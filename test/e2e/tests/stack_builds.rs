@@ -1,18 +1,19 @@
-//! Tests building the services of a stack from local files and from Git. Needs root.
+//! Tests building the services of a stack from local files and from Git.
+
+use prism_test_kit::{every_test, long, needs};
 
 use crate::attachments::AS_ROOT;
 use crate::docker::engine_with_registry;
 use crate::services::run_as;
-use crate::stacks::run_with_docker;
+use crate::stacks::{TINY_IMAGE, run_with_docker};
+
+every_test!(group(stacks), needs(namespaces, tun));
 
 const PROJECT: &str = include_str!("stacks/builds.sh");
 
 fn run(lines: &str) {
     let setup = "export DOCKER_HOST=unix://$PWD/absent; base=tiny\n";
-    run_as(
-        AS_ROOT,
-        &[setup, include_str!("stacks/binds.sh"), PROJECT, lines].concat(),
-    );
+    run_as(AS_ROOT, &[setup, TINY_IMAGE, PROJECT, lines].concat());
 }
 
 #[test]
@@ -25,6 +26,8 @@ done");
 }
 
 #[test]
+#[long]
+#[needs(root)]
 fn a_service_runs_its_image_only_until_it_has_been_built() {
     run(r#"echo '    image: tiny' >> shop/compose.yaml
 unsupported='RUN --network=host true'
@@ -38,7 +41,7 @@ commit three "$unsupported"; fails 'to replace the built image' from_git; runs t
 fn an_older_commit_that_finishes_last_is_not_deployed() {
     run(
         r#"commit old "RUN sleep 900$$; true"; from_git > older & older=$!
-soon pgrep -fx "sleep 900$$"; step=$(pgrep -fx "sleep 900$$")
+soon find-pids -x "sleep 900$$"; step=$(find-pids -x "sleep 900$$")
 # With an identical request, the second command would join the first.
 commit new; from_git --engine prism; kill "$step"
 wait $older || says 'was being prepared' cat older
@@ -47,6 +50,8 @@ runs new"#,
 }
 
 #[test]
+#[long]
+#[needs(root)]
 fn an_interrupt_cancels_the_build() {
     run(
         r"commit slow 'RUN sleep 900'; (cd shop; exec prismctl stack up 2> ../progress) & up=$!
@@ -57,6 +62,8 @@ says CANCELLED prismctl build ls",
 }
 
 #[test]
+#[long]
+#[needs(docker)]
 fn docker_builds_only_the_services_that_need_it() {
     let lines = r#"export DOCKER_BUILDKIT=0
 printf 'FROM %s\nENV MADE=here\n' "$busybox" | docker build -q -t "$registry/unpublished" -

@@ -1,9 +1,13 @@
-//! Tests the `stack` subcommands that name services. Needs root.
+//! Tests the `stack` subcommands that name services.
+
+use prism_test_kit::{every_test, long, needs};
 
 use crate::attachments::AS_ROOT;
 use crate::docker::engine_with_registry;
 use crate::services::run_as;
-use crate::stacks::run_with_docker;
+use crate::stacks::{TINY_IMAGE, run_with_docker};
+
+every_test!(group(stacks), needs(namespaces, tun));
 
 const PROJECT: &str = r#"cat > compose.yaml << 'END'
 name: shop
@@ -28,16 +32,7 @@ stack down --volumes
 "#;
 
 fn run(lines: &str) {
-    run_as(
-        AS_ROOT,
-        &[
-            include_str!("stacks/binds.sh"),
-            "unset busybox\n",
-            PROJECT,
-            lines,
-        ]
-        .concat(),
-    );
+    run_as(AS_ROOT, &[TINY_IMAGE, PROJECT, lines].concat());
 }
 
 #[test]
@@ -46,6 +41,8 @@ fn run_has_the_services_settings_and_leaves_only_its_dependencies() {
 }
 
 #[test]
+#[long]
+#[needs(docker)]
 fn run_works_on_docker() {
     let engine = "echo 'x-prism: {engine: docker}' >> compose.yaml\n";
     run_with_docker(&engine_with_registry(), &[PROJECT, engine, RUN].concat());
@@ -87,6 +84,8 @@ stack exec web test -e /kept; same "$(stack exec db cat /data/stops | xargs)" 'w
 }
 
 #[test]
+#[long]
+#[needs(root)]
 fn a_signal_reaches_the_command_and_the_container_is_removed() {
     run(
         r#"prismctl stack run web sh -c 'trap "exit 9" TERM; echo started; sleep 900 & wait' > printed & client=$!
@@ -95,6 +94,8 @@ soon grep -q started printed; kill $client; ends 9 wait $client; lacks web wl ls
 }
 
 #[test]
+#[long]
+#[needs(root)]
 fn down_deletes_the_volumes_of_a_stack_that_only_ran_a_command() {
     run(
         "stack run tool; stack run --no-deps web test -e /data/tool; lacks shop-db wl ls

@@ -1,12 +1,20 @@
-//! Tests running Compose stacks on both engines. Needs root.
+//! Tests running Compose stacks on both engines.
 
 use prism_driver_kit::docker::DockerEngine;
 use prism_e2e::TestEnv;
+use prism_test_kit::{every_test, long, needs};
 
 use crate::attachments::{AS_ROOT, AS_USER};
 use crate::docker::{NO_DOCKER_LEFTOVERS, bash_beside, engine_with_registry};
-use crate::services::{HELPERS, SHUTDOWN, THREE_NODES, run_as};
+use crate::services::{HELPERS, SHUTDOWN, THREE_NODES, run_as, run_as_both};
 
+every_test!(group(stacks), needs(namespaces));
+
+/// Starts a server with the image `tiny`.
+pub(crate) const TINY_IMAGE: &str = concat!(
+    include_str!("host_image.sh"),
+    include_str!("stacks/binds.sh")
+);
 const EXAMPLE: &str = include_str!("stacks/example.sh");
 const REMOVE: &str =
     "\nstack down --volumes; soon lacks guestbook prismctl volume ls; lacks guestbook wl ls\n";
@@ -18,6 +26,12 @@ pub(crate) fn run_with_docker(engine: &DockerEngine, lines: &str) {
 }
 
 #[test]
+fn services_reach_each_other_and_keep_their_volumes_across_down_and_up() {
+    run_as_both(include_str!("stacks/two-services.sh"));
+}
+
+#[test]
+#[needs(root, stack_example)]
 fn the_example_keeps_its_data_on_prisms_engine() {
     run_as(
         AS_ROOT,
@@ -27,6 +41,8 @@ fn the_example_keeps_its_data_on_prisms_engine() {
 
 /// The account has no subordinate IDs, so programs must run as root inside, which PostgreSQL refuses.
 #[test]
+#[long]
+#[needs(root, stack_example)]
 fn an_ordinary_accounts_stack_keeps_its_data() {
     run_as(
         AS_USER,
@@ -51,12 +67,16 @@ done"#,
 }
 
 #[test]
+#[long]
+#[needs(docker, stack_example)]
 fn the_example_keeps_its_data_on_docker() {
     let prepare = "engine=docker; cp -r \"$repo/examples/stack\" .\n";
     run_with_docker(&DockerEngine::start(), &[prepare, EXAMPLE, REMOVE].concat());
 }
 
 #[test]
+#[long]
+#[needs(iptables, stack_example)]
 fn the_example_keeps_its_data_across_three_nodes() {
     let place = "engine=prism; cat > stack/compose.override.yaml << END
 x-prism: {placement: any}
@@ -68,7 +88,7 @@ services:
 END
 ";
     let check = r#"for pair in app:w1 db:w2 redis:s1; do says "RUNNING .* ${pair#*:} " wl get guestbook-${pair%:*}; done
-for node in w1 w2; do says HELLO at $node curl -fsS -m 60 127.0.0.1:8080; done"#;
+for node in w1 w2; do says HELLO at $node http-request -f 127.0.0.1:8080; done"#;
     run_as(
         AS_ROOT,
         &[THREE_NODES, place, EXAMPLE, check, REMOVE].concat(),
@@ -76,11 +96,13 @@ for node in w1 w2; do says HELLO at $node curl -fsS -m 60 127.0.0.1:8080; done"#
 }
 
 #[test]
+#[needs(docker)]
 fn containers_have_the_same_rights_on_both_engines() {
     run_with_docker(&engine_with_registry(), include_str!("stacks/rights.sh"));
 }
 
 #[test]
+#[needs(docker)]
 fn a_short_name_stays_within_its_stack() {
     run_with_docker(
         &engine_with_registry(),
@@ -105,6 +127,8 @@ prismctl stack down one; prismctl stack down two
 
 /// The exit status is 0 and there is no restart policy, so only the recorded cause brings the services back.
 #[test]
+#[long]
+#[needs(docker)]
 fn a_shutdown_stops_docker_services_in_order_and_they_return() {
     run_with_docker(
         &engine_with_registry(),
@@ -128,6 +152,8 @@ prismctl stack down shop; saves 3
 }
 
 #[test]
+#[long]
+#[needs(docker)]
 fn an_update_must_listen_on_an_unpublished_port_on_both_engines() {
     run_with_docker(
         &engine_with_registry(),
@@ -146,6 +172,8 @@ done
 }
 
 #[test]
+#[long]
+#[needs(docker)]
 fn a_deploy_names_the_migration_that_it_waits_for() {
     run_with_docker(
         &engine_with_registry(),
@@ -169,20 +197,18 @@ prismctl stack down --volumes
 }
 
 #[test]
+#[long]
+#[needs(root, curl, gitea)]
 fn a_push_to_gitea_deploys_with_either_content_type() {
     const GITEA: &str = "/opt/prism-test/servers/bin/gitea";
-    if !std::path::Path::new(GITEA).exists() {
-        prism_test_kit::skip!("no {GITEA}; sudo scripts/setup-test-host installs it");
-    }
-    let (setup, lines) = (
-        include_str!("stacks/binds.sh"),
-        include_str!("stacks/gitea.sh"),
-    );
+    let lines = include_str!("stacks/gitea.sh");
     // Gitea refuses to run as root.
-    run_as(AS_USER, &format!("gitea={GITEA}\n{setup}{lines}"));
+    run_as(AS_USER, &format!("gitea={GITEA}\n{TINY_IMAGE}{lines}"));
 }
 
 #[test]
+#[long]
+#[needs(root, curl, stack_example)]
 fn a_team_serves_the_example_with_https_and_no_rights() {
     run_as(AS_ROOT, include_str!("stacks/team.sh"));
 }

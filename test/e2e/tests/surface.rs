@@ -1,7 +1,10 @@
 //! Tests help, health checks, metrics, resource readings, OpenAPI and `doctor`.
 
 use prism_e2e::{SharedServer, TestEnv, until};
+use prism_test_kit::{every_test, long};
 use serde_json::Value;
+
+every_test!(also_as_user);
 
 static SERVER: SharedServer = SharedServer::new();
 
@@ -249,6 +252,7 @@ fn node_readings_match_the_host() {
 }
 
 #[test]
+#[long]
 fn every_list_prints_as_table_json_and_yaml() {
     let server = SERVER.get();
     for command in [

@@ -3,7 +3,10 @@
 use std::time::Duration;
 
 use prism_e2e::{Running, TestEnv, until};
+use prism_test_kit::every_test;
 use serde_json::Value;
+
+every_test!(long, also_as_user);
 
 const SWEEP_TIMEOUT: Duration = Duration::from_secs(400);
 

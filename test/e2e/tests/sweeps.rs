@@ -9,8 +9,10 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use prism_e2e::{TestEnv, until};
-use prism_test_kit::assert_contains;
+use prism_test_kit::{assert_contains, every_test, long};
 use serde_json::Value;
+
+every_test!(also_as_user);
 
 /// Timeout for one sweep. The digits example takes about 30 seconds on two cores.
 const SWEEP_TIMEOUT: Duration = Duration::from_secs(400);
@@ -51,6 +53,7 @@ fn beams(sweep: &Value) -> &Vec<Value> {
 }
 
 #[test]
+#[long]
 fn the_digits_sweep_gives_its_aggregated_result_and_leaves_nothing_running() {
     let place = TestEnv::new();
     let sweep = run(&place, &TestEnv::repo("examples/digits/sweep.yaml"), 0);
@@ -176,6 +179,7 @@ fn points_reach_the_script_as_variables_file_and_placeholders() {
 }
 
 #[test]
+#[long]
 fn parameter_values_and_metrics_are_preserved_verbatim() {
     let place = TestEnv::new();
     let seed = "243799254704924441050048792905230269161";

@@ -16,8 +16,10 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use prism_e2e::{Output, Running, TestEnv, until};
-use prism_test_kit::assert_contains;
+use prism_test_kit::{assert_contains, every_test, long, needs};
 use serde_json::Value;
+
+every_test!(group(networks));
 
 const V4: &str = "10.77.0.1";
 const V6: &str = "fd77::1";
@@ -254,6 +256,7 @@ fn assert_no_plain_text(server: &TlsServer) {
 }
 
 #[test]
+#[needs(root, iproute2)]
 fn a_non_loopback_api_requires_tls_and_prismctl_works_over_it() {
     let server = TlsServer::start(&["--api=0.0.0.0:0"]);
     let (pin, token) = (server.context("pin"), server.context("token"));
@@ -321,6 +324,8 @@ fn a_non_loopback_api_requires_tls_and_prismctl_works_over_it() {
 }
 
 #[test]
+#[long]
+#[needs(root, iproute2)]
 fn tls_works_on_ipv6_and_a_pin_mismatch_sends_no_token() {
     let server = TlsServer::start(&["--api=[::]:0", "--serf=[::]:0"]);
     let (pin, token) = (server.context("pin"), server.context("token"));
@@ -391,6 +396,8 @@ fn tls_works_on_ipv6_and_a_pin_mismatch_sends_no_token() {
 }
 
 #[test]
+#[long]
+#[needs(root, iproute2)]
 fn a_client_certificate_acts_as_a_token_until_revoked() {
     let server = TlsServer::start(&["--api=0.0.0.0:0"]);
     let issue = [
@@ -597,6 +604,8 @@ impl ExternalCa {
 }
 
 #[test]
+#[long]
+#[needs(root, iproute2)]
 fn external_certificates_are_served_and_reloaded_on_change() {
     let place = TestEnv::new();
     let authority = ExternalCa::new();

@@ -1,6 +1,9 @@
 //! Tests rolling upgrades from released versions.
 
 use prism_e2e::TestEnv;
+use prism_test_kit::{every_test, needs};
+
+every_test!(group(cluster), long, needs(procps));
 
 /// Runs a scenario with the released binaries that `variable` names.
 fn run(variable: &str, scenario: &str) {
@@ -13,11 +16,13 @@ fn run(variable: &str, scenario: &str) {
 }
 
 #[test]
+#[needs(release_2)]
 fn three_servers_upgrade_one_at_a_time_and_lose_nothing() {
     run("PRISM_RELEASED_BIN_DIR", include_str!("upgrade.sh"));
 }
 
 #[test]
+#[needs(curl, jq, release_3)]
 fn services_sandboxes_and_agents_work_while_versions_are_mixed() {
     run(
         "PRISM_AGENTS_RELEASED_BIN_DIR",

@@ -3,9 +3,9 @@ export PRISM_TIMEOUT=30s PRISM_PRESSURE_THRESHOLD=1
 test -x released/prismd; test -x released/prismctl
 all=(s1 s2 s3)
 released() { PATH=$PWD/released:$PATH "$@"; }
-# field EXPRESSION COMMAND...: evaluates a Python expression on the JSON output `d`.
-field() { "${@:2}" -o json | python3 -c "import json, sys; d = json.load(sys.stdin); print($1)"; }
-leader() { field '[p["name"] for p in d["items"] if p["leader"]][0]' on "$1" peer ls; }
+# field_of FIELD COMMAND...
+field_of() { "${@:2}" -o json | field "$1"; }
+leader() { field_of '[p.name for p in items if p.leader][0]' on "$1" peer ls; }
 schedule_only_on() {
     local node
     for node in "${all[@]}"; do [ $node = "$1" ] || on s1 node cordon $node; done
@@ -38,15 +38,15 @@ inventory() {
     local node box
     pgrep -xf "sleep [34]000.$$"
     for node in "${all[@]}"; do
-        field '[[t[k] for k in ("attempt", "result", "started", "node")] for t in d]' on "$1" job results finished-$node
+        field_of '[[t.attempt, t.result, t.started, t.node] for t in it]' on "$1" job results finished-$node
         on "$1" job logs finished-$node
-        field 'd["id"], d["status"]' on "$1" job get running-$node
+        field_of '[id, status]' on "$1" job get running-$node
         for box in live-$node stopped-$node; do
-            field '[d[k] for k in ("id", "status", "node", "created")]' on "$1" sandbox get $box
+            field_of '[id, status, node, created]' on "$1" sandbox get $box
         done
         in_box "$1" live-$node 'cat file'
     done
-    field "[(e['seq'], e['kind'], e['message']) for e in d['items'] if e['seq'] <= $last_audit]" on "$1" events --kind audit
+    field_of "[[e.seq, e.kind, e.message] for e in items if e.seq <= $last_audit]" on "$1" events --kind audit
 }
 nothing_is_lost() { inventory "$1" > after; diff before after >&2; on "$1" events --verify; }
 
@@ -55,7 +55,7 @@ use_every_node() {
     local node
     for node in "${all[@]}"; do
         schedule_only_on $node
-        create $node fresh; says "^$node$" field 'd["node"]' on $node sandbox get fresh
+        create $node fresh; says "^$node$" field_of node on $node sandbox get fresh
         in_box $node fresh 'echo fresh > file'
         on $node sandbox stop fresh; on $node sandbox start fresh
         says '^fresh$' in_box $node fresh 'cat file'
@@ -69,7 +69,7 @@ echo '{workload: web, command: "echo serving; exec sleep 600", resources: {memor
 released first; released servers s1 s2 s3
 for server in "${all[@]}"; do healthy s1 $server; released start_work $server; done
 printf not-a-real-key | released on s1 secret set api-key
-last_audit=$(field 'd["last"]' on s1 events --verify)
+last_audit=$(field_of last on s1 events --verify)
 soon says '^6$' pgrep -cxf "sleep [34]000.$$"
 released inventory s1 > before
 
@@ -101,7 +101,7 @@ echo 'The original work finishes' >&2
 kill $(pgrep -xf "sleep 3000.$$")
 for server in "${all[@]}"; do
     on s1 job wait running-$server
-    says '^1$' field 'd[0]["attempt"]' on s1 job results running-$server
+    says '^1$' field_of 0.attempt on s1 job results running-$server
     same "$(on s1 job logs running-$server)" $'before\nafter'
     on s1 sandbox start stopped-$server; says '^stopped$' in_box s1 stopped-$server 'cat file'
     on s1 sandbox rm live-$server stopped-$server

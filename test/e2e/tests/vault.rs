@@ -13,10 +13,12 @@ use prism_e2e::cluster::{
     IGNORE_PRESSURE, LOOPBACK, Worker, leader, start_all, state, token, vault_args, voters,
 };
 use prism_e2e::{Server, TestEnv, until, until_within};
-use prism_store_kit::etcd::{Etcd, free_ports, has_etcd};
-use prism_test_kit::assert_contains;
+use prism_store_kit::etcd::{Etcd, free_ports};
+use prism_test_kit::{assert_contains, every_test, long, needs};
 use prism_vault_kit::{FakeVault, SigningMode};
 use serde_json::{Value, json};
+
+every_test!(group(cluster));
 
 const TOKEN: &str = "hvs.the-token-for-vault-of-this-test";
 /// Certificate lifetime in these tests, in seconds.
@@ -63,6 +65,7 @@ fn issued_counts(vault: &FakeVault) -> BTreeMap<String, usize> {
 }
 
 #[test]
+#[long]
 fn a_cluster_survives_vault_outages_and_root_rotation() {
     let mut vault = FakeVault::start(TOKEN);
     vault.set_lifetimes(CERT_LIFETIME_SECS, 5);
@@ -255,10 +258,9 @@ fn servers_bootstrapping_together_get_vault_certificates() {
 
 /// The certificate issuer is independent of the store backend.
 #[test]
+#[long]
+#[needs(etcd)]
 fn vault_works_with_the_etcd_backend() {
-    if !has_etcd() {
-        prism_test_kit::skip!("etcd is not installed");
-    }
     let vault = FakeVault::start(TOKEN);
     let etcd = Etcd::start(&[]);
     let store = ["--store=etcd", &format!("--etcd-endpoints={}", etcd.url)];

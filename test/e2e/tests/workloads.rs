@@ -8,6 +8,9 @@ mod rollouts;
 mod scaling;
 
 use prism_e2e::{Leftovers, Server, TestEnv};
+use prism_test_kit::{every_test, long};
+
+every_test!(also_with_remote_cli, also_as_user);
 
 /// Prepends the shell helpers.
 pub(crate) fn script(lines: &str) -> String {
@@ -153,7 +156,7 @@ fn an_instance_moves_off_a_lost_node_and_the_old_copy_stops_on_its_return() {
     in_cluster(
         r#"worker s1 w1; prismctl node cordon s1; apply "command: exec $nap"; old=$(naps)
 prismctl node uncordon s1; crash w1
-soon says 'RUNNING .* s1 ' wl get web; soon says '^2$' pgrep -cxf "$nap"; new=$(naps | grep -vx $old)
+soon says 'RUNNING .* s1 ' wl get web; soon says '^2$' eval 'naps | wc -l'; new=$(naps | grep -vx $old)
 start w1 --role=worker; soon lacks "^$old$" naps; same "$(naps)" "$new"; wl rm web"#,
     );
 }
@@ -204,6 +207,7 @@ wl rm web"#,
 }
 
 #[test]
+#[long]
 fn an_instance_and_its_exec_each_take_a_thousand_variables() {
     on_one_node(
         r#"flags=$(seq -f '--env V%g=x' 1000)

@@ -9,7 +9,7 @@ its fields are variables and nested fields are attributes:
     field 'item.name for item in items if item.leader'
 
 Strings are printed as they are, and other values as compact JSON. A generator prints one value per line.
-A missing field is an error.
+A missing field is an error. A field hides the built-in of the same name, as the cursor `next` does in lists.
 """
 
 import json

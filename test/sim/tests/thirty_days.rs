@@ -5,6 +5,7 @@ use crate::common;
 
 use common::*;
 use prism_state::{BLOCK, ClusterCommand, Command, JobCommand, Retention};
+use prism_test_kit::long;
 use prism_types::Millis;
 
 /// Resident memory in KiB.
@@ -16,6 +17,7 @@ fn memory() -> u64 {
 }
 
 #[test]
+#[long]
 fn memory_and_storage_stay_flat_at_a_million_tasks_a_day() {
     let mut w = World::new(1, 512);
     // Use realistic timestamps, which all encode to the same number of bytes.

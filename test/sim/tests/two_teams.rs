@@ -13,6 +13,7 @@ use prism_state::{
     AccessCommand, ClusterCommand, Command, InstanceCommand, JobCommand, Quota, Retention, Subject,
     Visibility,
 };
+use prism_test_kit::long;
 use prism_types::{Id, JobId, Millis, Name, TimeMs};
 
 const DAY: u64 = Millis::DAY.0;
@@ -234,6 +235,7 @@ fn check_everything_expires(mut w: World) {
 }
 
 #[test]
+#[long]
 fn each_team_sees_only_its_own_data_within_its_retention() {
     (1..=3).for_each(simulate_year);
 }

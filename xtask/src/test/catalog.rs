@@ -1,174 +1,83 @@
-//! Lists the built tests, sorts them into suites and selects those of the requested tier.
+//! Lists the built tests and selects those of the requested tier.
 
+use std::collections::BTreeMap;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
 use super::build::{INTEGRATION, TestProgram};
+use super::declarations::{self, Declared};
+use super::groups::{GROUPS, GroupWork};
 use super::options::TestOptions;
-use super::tiers::{LONG_TESTS, TierRules};
-use crate::repo::Repo;
 
-/// Tests that need the same things from the host.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Suite {
-    Agents,
-    Clients,
-    Cluster,
-    Docker,
-    E2b,
-    EndToEnd,
-    Etcd,
-    Grpc,
-    Guests,
-    Networks,
-    Observability,
-    Pools,
-    Programs,
-    RemoteOnly,
-    Sandbox,
-    Services,
-    Stacks,
-    Unit,
-}
-
-/// One invocation of a test program: an integration test, or all unit tests of a crate.
+/// One invocation of a test program: an integration test, or the unit tests of a crate that declare the same.
 pub struct TestRun {
     /// The program.
     pub program: TestProgram,
     /// The full names of the tests; never empty.
     pub names: Vec<String>,
+    /// What the tests declare.
+    pub declared: Declared,
 }
 
 impl TestRun {
-    /// The crate and the test, as `test/long-tests.txt` spells them.
+    /// The crate and the test.
     pub fn label(&self) -> String {
-        let name = if self.is_integration() {
-            &self.names[0]
-        } else {
-            "(unit tests)"
+        let name = match self.names.as_slice() {
+            [only] => only,
+            _ => "(unit tests)",
         };
         format!("{} {name}", self.program.package_name)
     }
 
-    fn is_integration(&self) -> bool {
-        self.program.target == INTEGRATION
-    }
-
-    /// The top-level module of an integration test; empty for unit tests.
-    fn module(&self) -> &str {
-        let module = self.names[0].split("::").next();
-        module.filter(|_| self.is_integration()).unwrap_or_default()
-    }
-
-    /// The suite that this run belongs to.
-    pub fn suite(&self) -> Suite {
-        match (self.program.package_name.as_str(), self.module()) {
-            (_, "guests") => Suite::Guests,
-            ("prism-e2e", "etcd") | ("prism-etcd", _) => Suite::Etcd,
-            ("prism-e2e", "docker") => Suite::Docker,
-            ("prism-driver-docker", module) if module != "unit" => Suite::Docker,
-            ("prism-e2e", "agents") => Suite::Agents,
-            ("prism-e2e" | "prism-bench", "e2b") => Suite::E2b,
-            ("prism-e2e", "grpc") => Suite::Grpc,
-            ("prism-e2e", "observability") => Suite::Observability,
-            ("prism-e2e", "remote_only") => Suite::RemoteOnly,
-            ("prism-e2e", "pools") => Suite::Pools,
-            ("prism-e2e", "services") => Suite::Services,
-            ("prism-e2e", "builds" | "stacks" | "volume_backups") => Suite::Stacks,
-            ("prism-e2e", "programs") => Suite::Programs,
-            ("prism-e2e", "http_api") => Suite::Clients,
-            (
-                "prism-e2e",
-                "attachments" | "capture" | "lan" | "single_instance" | "stores" | "tls",
-            )
-            | ("prism-gossip", "mdns") => Suite::Networks,
-            (
-                "prism-e2e",
-                "borrowed" | "cluster_example" | "cohort" | "federation" | "verify" | "gossip"
-                | "ipv6" | "members" | "operations" | "recovery" | "rotation" | "servers"
-                | "slow_members" | "upgrade" | "vault",
-            ) => Suite::Cluster,
-            ("prism-e2e", _) | ("prism-fuzz", "listeners") => Suite::EndToEnd,
-            ("prism-image" | "prism-sandbox" | "prism-sys", _) => Suite::Sandbox,
-            ("prism-driver-native", _) => Suite::Sandbox,
-            _ => Suite::Unit,
-        }
-    }
-
-    /// Whether to run this with the remote-only `prismctl`.
-    pub fn tests_remote_cli(&self) -> bool {
-        const MODULES: &[&str] = &[
-            "access",
-            "builds",
-            "login",
-            "remote_only",
-            "sandboxes",
-            "schedules",
-            "ssh",
-            "workloads",
-        ];
-        self.program.package_name == "prism-e2e" && MODULES.contains(&self.module())
-    }
-
-    /// Whether to repeat this run as an ordinary user. Protocols and storage do not depend on the account.
-    pub fn depends_on_account(&self) -> bool {
-        const MODULES: &[&str] = &[
-            "array_killed",
-            "golden_terminal",
-            "hostile_paths",
-            "jobs",
-            "memory",
-            "projects",
-            "recoveries",
-            "sandboxes",
-            "shutdown",
-            "surface",
-            "sweep_killed",
-            "sweeps",
-            "workloads",
-        ];
-        self.suite() == Suite::Sandbox || MODULES.contains(&self.module())
+    /// The group that the tests declare.
+    pub fn group(&self) -> &str {
+        self.declared.group.as_deref().unwrap_or("unit")
     }
 }
 
 /// Selects what to run. A test that matches a filter runs whatever its tier.
-pub fn select(
-    repo: &Repo,
-    programs: &[TestProgram],
-    options: &TestOptions,
-) -> Result<Vec<TestRun>> {
-    let text = repo.read(LONG_TESTS)?;
-    let mut tiers = TierRules::parse(&text)?;
+pub fn select(programs: &[TestProgram], options: &TestOptions) -> Result<Vec<TestRun>> {
     let mut runs = Vec::new();
     for program in programs {
-        let mut names = list(program)?;
-        names.retain(|name| {
-            let is_long = tiers.is_long(&program.package_name, name);
-            match options.filters.as_slice() {
-                [] => options.long || !is_long,
-                filters => filters.iter().any(|filter| name.contains(filter)),
-            }
+        let mut tests = list(program).context(program.package_name.clone())?;
+        tests.retain(|(name, declared)| match options.filters.as_slice() {
+            [] => options.long || !declared.long,
+            filters => filters.iter().any(|filter| name.contains(filter)),
         });
-        let per_process = if program.target == INTEGRATION {
-            1
-        } else {
-            usize::MAX
-        };
-        runs.extend(names.chunks(per_process).map(|names| TestRun {
-            program: program.clone(),
-            names: names.to_vec(),
-        }));
+        runs.extend(into_runs(program, tests));
     }
-    tiers.check_all_used(|package| {
-        options.package.is_none() || programs.iter().any(|p| p.package_name == package)
-    })?;
     ensure!(!runs.is_empty(), "no test matches {:?}", options.filters);
+    for run in &runs {
+        let is_known = GROUPS.iter().any(|group| match group.work {
+            GroupWork::Tests(name, _) => name == run.group(),
+            GroupWork::Rerun(_) => group.name.replace('-', "_") == run.group(),
+            GroupWork::Check(_) => false,
+        });
+        ensure!(is_known, "{}: unknown group {}", run.label(), run.group());
+    }
     runs.retain(|run| options.shard.has_test(&run.label()));
     Ok(runs)
 }
 
-fn list(program: &TestProgram) -> Result<Vec<String>> {
+fn into_runs(program: &TestProgram, tests: Vec<(String, Declared)>) -> Vec<TestRun> {
+    let run = |(declared, names)| TestRun {
+        program: program.clone(),
+        names,
+        declared,
+    };
+    if program.target == INTEGRATION {
+        let alone = |(name, declared)| run((declared, vec![name]));
+        return tests.into_iter().map(alone).collect();
+    }
+    let mut alike = BTreeMap::<Declared, Vec<String>>::new();
+    for (name, declared) in tests {
+        alike.entry(declared).or_default().push(name);
+    }
+    alike.into_iter().map(run).collect()
+}
+
+fn list(program: &TestProgram) -> Result<Vec<(String, Declared)>> {
     let path = &program.path;
     let output = Command::new(path)
         .arg("--list")
@@ -180,9 +89,6 @@ fn list(program: &TestProgram) -> Result<Vec<String>> {
         output.status
     );
     let text = String::from_utf8_lossy(&output.stdout);
-    Ok(text
-        .lines()
-        .filter_map(|line| line.strip_suffix(": test"))
-        .map(str::to_owned)
-        .collect())
+    let names = text.lines().filter_map(|line| line.strip_suffix(": test"));
+    declarations::resolve(&Vec::from_iter(names))
 }

@@ -6,149 +6,80 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 
 use super::build::TARGETS;
-use super::report::Outcome;
+use super::outcome::Outcome;
 use super::session::{BUILD_TIMEOUT, Session};
+use super::tools::Needs;
 use crate::repo::lints_in_build;
 use crate::tidy;
 
-/// The Python linter that `scripts/setup-test-host` installs.
-pub const RUFF: &str = "/opt/prism-test/clients/bin/ruff";
-
-/// The Python type checker that `scripts/setup-test-host` installs.
-pub const MYPY: &str = "/opt/prism-test/clients/bin/mypy";
-
-/// The Python with LangGraph and Pydantic AI that `scripts/setup-test-host` installs.
-pub const AGENT_PYTHON: &str = "/opt/prism-test/agents/bin/python";
-
-/// The Python with the E2B SDKs that `scripts/setup-test-host` installs.
-pub const E2B_PYTHON: &str = "/opt/prism-test/e2b/sdk/bin/python";
-
-/// The directories whose Python files have complete type annotations.
-const TYPED_PYTHON: &[&str] = &[
-    "bench/src/deploy",
-    "crates/contract/frontend/src/interpreter/prism_interpreter",
-    "examples/pool-provider",
-    "examples/stack/app",
-    "test/e2e/tests/builds/describe.py",
-    "test/e2e/tests/services",
-];
-
 /// Runs the tree checks, rustfmt and clippy.
 pub fn lints(session: &Session<'_>) -> Result<Outcome> {
-    let mut problems = tidy::problems(session.repo)?;
-    let fmt = session.run(
-        session
-            .repo
-            .cargo()
-            .args(["fmt", "--all", "--", "--check", "-l"]),
-    )?;
-    if !fmt.ok {
-        problems.push(format!(
-            "not formatted; run `cargo xtask fix`:\n{}",
-            fmt.output
-        ));
-    }
-    problems.extend(clippy(session)?);
-    Ok(Outcome::Ran {
-        counts: Default::default(),
-        ok: problems.is_empty(),
-        output: problems.join("\n"),
+    let problems = tidy::problems(session.repo)?;
+    let tree = Outcome::of_check(problems.is_empty(), problems.join("\n") + "\n");
+    Ok(tree.and(rustfmt(session)?).and(clippy(session)?))
+}
+
+fn rustfmt(session: &Session<'_>) -> Result<Outcome> {
+    session.with_tools("rustfmt", 1, &Needs::of(&["rustfmt"])?, |_| {
+        let mut cargo = session.repo.cargo();
+        let ended = session.run(cargo.args(["fmt", "--all", "--", "--check", "-l"]))?;
+        Ok(match ended.ok {
+            true => Outcome::empty(),
+            false => Outcome::setup_failure(format!(
+                "not formatted; run `cargo xtask fix`:\n{}",
+                ended.output
+            )),
+        })
     })
 }
 
-/// Clippy's findings: those of the build if it was linted, or else of a separate pass.
-fn clippy(session: &Session<'_>) -> Result<Vec<String>> {
+/// Clippy's findings: those of the build if it was linted, or else of a separate pass if the options ask for one.
+fn clippy(session: &Session<'_>) -> Result<Outcome> {
     if lints_in_build()
         && let Ok(built) = session.built()
     {
-        return Ok(built.diagnostics.clone());
+        let findings = &built.diagnostics;
+        return Ok(Outcome::of_check(findings.is_empty(), findings.join("\n")));
     }
-    let mut command = session.repo.cargo_low_priority();
-    command
-        .args(["clippy", "--quiet"])
-        .args(TARGETS)
-        .args(["--", "-D", "warnings"]);
-    let ended = session.run_within(&mut command, BUILD_TIMEOUT)?;
-    Ok(if ended.ok {
-        Vec::new()
-    } else {
-        vec![ended.output]
-    })
-}
-
-/// Lints the Python files, except the escape probes, which are fragments of one program. Also checks types.
-pub fn python(session: &Session<'_>) -> Result<Outcome> {
-    let mut command = Command::new(RUFF);
-    command.current_dir(&session.repo.root).args([
-        "check",
-        "--isolated",
-        "--no-cache",
-        "--select=E4,E7,E9,F",
-        "--extend-exclude=target,crates/engine/sandbox/tests/probes",
-    ]);
-    let mut mypy = Command::new(MYPY);
-    mypy.current_dir(&session.repo.root)
-        .args(["--strict", "--cache-dir=/dev/null"])
-        .args(TYPED_PYTHON);
-    let outcome = session.check(&mut command)?.and(session.check(&mut mypy)?);
-    Ok(outcome
-        .and(python_sdk(session)?)
-        .and(e2b_programs(session)?))
-}
-
-/// Checks the types of the programs that use the E2B SDKs. Reading the SDKs is slow, so only the long tier does.
-fn e2b_programs(session: &Session<'_>) -> Result<Outcome> {
-    let mut mypy = Command::new(MYPY);
-    mypy.current_dir(&session.repo.root)
-        .args(["--strict", "--cache-dir=/dev/null"]);
-    if session.options.long {
-        mypy.args([
-            "--follow-untyped-imports",
-            "--python-executable",
-            E2B_PYTHON,
-        ]);
-    } else {
-        mypy.arg("--ignore-missing-imports");
+    if !session.options.clippy_pass {
+        return Ok(Outcome::empty());
     }
-    session.check(mypy.args(["bench/src/e2b_start", "examples/e2b"]))
-}
-
-/// Checks the SDK by its own stricter rules, and runs its unit tests.
-fn python_sdk(session: &Session<'_>) -> Result<Outcome> {
-    // Checking the adapters means reading both frameworks, which takes half a minute.
-    let adapters = match session.options.long {
-        true => format!("--python-executable={AGENT_PYTHON}"),
-        false => "--exclude=langgraph|pydantic_ai".to_owned(),
-    };
-    let types = format!(
-        "--strict --cache-dir=/dev/null {adapters} prism ../../examples/agents ../../examples/hello-agent"
-    );
-    let runs = [
-        (RUFF, "check --no-cache"),
-        (RUFF, "format --no-cache --check"),
-        (MYPY, types.as_str()),
-        (AGENT_PYTHON, "-B -m unittest discover -s tests"),
-        (AGENT_PYTHON, "-B ../../test/scenarios/on_runner.py"),
-    ];
-    let sdk = session.repo.root.join("sdk/python");
-    runs.iter().try_fold(Outcome::empty(), |sum, (tool, args)| {
-        Ok(sum.and(session.check(Command::new(tool).current_dir(&sdk).args(args.split(' ')))?))
+    session.with_tools("clippy", 1, &Needs::of(&["clippy"])?, |_| {
+        let mut command = session.repo.cargo_low_priority();
+        command
+            .args(["clippy", "--quiet"])
+            .args(TARGETS)
+            .args(["--", "-D", "warnings"]);
+        let ended = session.run_within(&mut command, BUILD_TIMEOUT)?;
+        Ok(Outcome::of_check(ended.ok, ended.output))
     })
 }
 
 /// Lints, type-checks and unit-tests the JavaScript and the TypeScript SDK.
 pub fn javascript(session: &Session<'_>) -> Result<Outcome> {
-    let run = |script: &str| session.check(&mut Command::new(session.repo.root.join(script)));
-    Ok(run("test/dashboard/lint")?.and(run("sdk/typescript/tools/check")?))
+    let run = |script: &str, tools: &[&str]| {
+        let command = Command::new(session.repo.root.join(script));
+        session.check_with(script, tools, &command)
+    };
+    let dashboard = run("test/dashboard/lint", &["browser_tools", "e2b"])?;
+    Ok(dashboard.and(run("sdk/typescript/tools/check", &["typescript"])?))
 }
 
 /// Walks the dashboard in Chromium.
 pub fn dashboard(session: &Session<'_>) -> Result<Outcome> {
+    const TOOLS: &[&str] = &[
+        "root",
+        "iproute2",
+        "browser_tools",
+        "chromium",
+        "busybox",
+        "curl",
+    ];
     let mut command = Command::new(session.repo.root.join("test/dashboard/run"));
     command
         .env("PRISM_BIN_DIR", &session.built()?.binaries)
         .env("TMPDIR", session.directory()?);
-    session.slots.run(|| session.check(&mut command))
+    (session.slots).run(|| session.check_with("dashboard", TOOLS, &command))
 }
 
 /// Builds the API documentation, denying warnings.
@@ -185,7 +116,8 @@ pub fn sim(session: &Session<'_>) -> Result<Outcome> {
         ],
     };
     runs.iter().try_fold(Outcome::empty(), |sum, args| {
-        Ok(sum.and(session.check(Command::new(&program).args(args.split(' ')))?))
+        let mut command = Command::new(&program);
+        Ok(sum.and(session.check_with("sim", &[], command.args(args.split(' ')))?))
     })
 }
 
@@ -209,11 +141,11 @@ pub fn chaos(session: &Session<'_>) -> Result<Outcome> {
         // The default tier injects the same faults each time; longer runs explore.
         command.args(["--seed", "1"]);
     }
-    let ended = session.run_within(&mut command, Duration::from_secs((minutes + 20) * 60))?;
-    Ok(Outcome::Ran {
-        counts: Default::default(),
-        ok: ended.ok,
-        output: ended.output,
+    let needs = Needs::of(&["root", "iptables", "postgres", "procps"])?;
+    session.with_tools("chaos", 1, &needs, |view| {
+        let limit = Duration::from_secs((minutes + 20) * 60);
+        let ended = session.run_within(&mut view.confine(&command), limit)?;
+        Ok(Outcome::of_check(ended.ok, ended.output))
     })
 }
 

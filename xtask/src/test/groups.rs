@@ -2,10 +2,10 @@
 
 use anyhow::Result;
 
-use super::catalog::Suite;
-use super::report::Outcome;
-use super::session::{RunAs, Session};
-use super::{checks, host, kvm, machines, readme, remote_only};
+use super::accounts::RunAs;
+use super::outcome::Outcome;
+use super::session::Session;
+use super::{checks, fresh, kvm, machines, python, readme, remote_only};
 
 /// A named part of the tests.
 pub struct Group {
@@ -17,8 +17,6 @@ pub struct Group {
     pub phase: GroupPhase,
     /// Whether the group runs only with `--long` or by name.
     pub long_only: bool,
-    /// Returns the reason why this host cannot run the group.
-    pub skip_reason: fn(&Session<'_>) -> Option<String>,
     /// What the group runs.
     pub work: GroupWork,
 }
@@ -40,11 +38,11 @@ pub enum GroupPhase {
 
 /// What a group runs.
 pub enum GroupWork {
-    /// The selected tests of a suite.
-    Tests(Suite, RunAs),
+    /// The selected tests that declare this `group(...)`. An ordinary account runs those that declare `also_as_user`.
+    Tests(&'static str, RunAs),
     /// Some of the selected tests again, with other binaries.
     Rerun(fn(&Session<'_>) -> Result<Outcome>),
-    /// A tool or script.
+    /// A tool or script. The function declares its tools.
     Check(fn(&Session<'_>) -> Result<Outcome>),
 }
 
@@ -55,23 +53,20 @@ pub const GROUPS: &[Group] = &[
         about: "rustfmt, clippy, crate layering, file sizes, licences, links",
         phase: GroupPhase::Lint,
         long_only: false,
-        skip_reason: |_| None,
         work: GroupWork::Check(checks::lints),
     },
     Group {
         name: "python",
-        about: "ruff and mypy on the Python code, and the SDK's unit tests",
+        about: "the Python SDK's unit tests, and ruff and mypy on the Python code",
         phase: GroupPhase::Lint,
         long_only: false,
-        skip_reason: |_| host::missing(&[checks::RUFF, checks::MYPY, checks::AGENT_PYTHON]),
-        work: GroupWork::Check(checks::python),
+        work: GroupWork::Check(python::run),
     },
     Group {
         name: "javascript",
         about: "eslint, tsc and unit tests on JavaScript and TypeScript",
         phase: GroupPhase::Lint,
         long_only: false,
-        skip_reason: host::javascript,
         work: GroupWork::Check(checks::javascript),
     },
     Group {
@@ -79,7 +74,6 @@ pub const GROUPS: &[Group] = &[
         about: "rustdoc without warnings",
         phase: GroupPhase::Lint,
         long_only: true,
-        skip_reason: |_| None,
         work: GroupWork::Check(checks::doc),
     },
     Group {
@@ -87,23 +81,20 @@ pub const GROUPS: &[Group] = &[
         about: "isolation and escape probes, as root",
         phase: GroupPhase::Serial,
         long_only: false,
-        skip_reason: host::root,
-        work: GroupWork::Tests(Suite::Sandbox, RunAs::Caller),
+        work: GroupWork::Tests("sandbox", RunAs::Root),
     },
     Group {
         name: "sandbox-user",
         about: "isolation and escape probes, as an ordinary user",
         phase: GroupPhase::Serial,
         long_only: false,
-        skip_reason: host::user_sandboxes,
-        work: GroupWork::Tests(Suite::Sandbox, RunAs::User),
+        work: GroupWork::Tests("sandbox", RunAs::User),
     },
     Group {
         name: "sim",
         about: "the simulated control plane; with --long also bugs planted in it",
         phase: GroupPhase::Background,
         long_only: false,
-        skip_reason: |_| None,
         work: GroupWork::Check(checks::sim),
     },
     Group {
@@ -111,23 +102,20 @@ pub const GROUPS: &[Group] = &[
         about: "unit, property, scenario and conformance tests",
         phase: GroupPhase::Serial,
         long_only: false,
-        skip_reason: |_| None,
-        work: GroupWork::Tests(Suite::Unit, RunAs::Caller),
+        work: GroupWork::Tests("unit", RunAs::Caller),
     },
     Group {
         name: "programs",
         about: "common third-party programs, inside and outside a sandbox",
         phase: GroupPhase::Serial,
         long_only: true,
-        skip_reason: host::programs,
-        work: GroupWork::Tests(Suite::Programs, RunAs::Caller),
+        work: GroupWork::Tests("programs", RunAs::Caller),
     },
     Group {
         name: "remote-cli",
         about: "end-to-end tests with the remote-only prismctl",
         phase: GroupPhase::Serial,
         long_only: true,
-        skip_reason: |_| None,
         work: GroupWork::Rerun(remote_only::test),
     },
     Group {
@@ -135,7 +123,6 @@ pub const GROUPS: &[Group] = &[
         about: "the remote-only prismctl compiles and links for macOS",
         phase: GroupPhase::Lint,
         long_only: true,
-        skip_reason: |_| host::missing(remote_only::MACOS_TOOLS).map(|why| why + " with --long"),
         work: GroupWork::Check(remote_only::build_for_macos),
     },
     Group {
@@ -143,19 +130,20 @@ pub const GROUPS: &[Group] = &[
         about: "jobs, a database and sandboxes under faults: a sample; with --long, also agents and backups for 10 minutes, or PRISM_CHAOS_MINUTES",
         phase: GroupPhase::Serial,
         long_only: false,
-        skip_reason: |session| {
-            host::root(session)
-                .or_else(|| host::networks(session))
-                .or_else(|| host::missing(&["pg_ctlcluster"]))
-        },
         work: GroupWork::Check(checks::chaos),
+    },
+    Group {
+        name: "fresh",
+        about: "the README's two commands in a minimal Debian, as root and as an ordinary account",
+        phase: GroupPhase::Serial,
+        long_only: true,
+        work: GroupWork::Check(fresh::run),
     },
     Group {
         name: "dashboard",
         about: "the dashboard's pages and actions in Chromium",
         phase: GroupPhase::Concurrent,
         long_only: false,
-        skip_reason: host::browser,
         work: GroupWork::Check(checks::dashboard),
     },
     Group {
@@ -163,119 +151,104 @@ pub const GROUPS: &[Group] = &[
         about: "the real binaries on one node",
         phase: GroupPhase::Concurrent,
         long_only: false,
-        skip_reason: |_| None,
-        work: GroupWork::Tests(Suite::EndToEnd, RunAs::Caller),
+        work: GroupWork::Tests("e2e", RunAs::Caller),
     },
     Group {
         name: "e2e-user",
         about: "end-to-end tests as an ordinary user",
         phase: GroupPhase::Concurrent,
         long_only: false,
-        skip_reason: host::second_account,
-        work: GroupWork::Tests(Suite::EndToEnd, RunAs::User),
+        work: GroupWork::Tests("e2e", RunAs::SecondAccount),
     },
     Group {
         name: "cluster",
         about: "several servers and workers: joins, leases, elections",
         phase: GroupPhase::Concurrent,
         long_only: false,
-        skip_reason: |_| None,
-        work: GroupWork::Tests(Suite::Cluster, RunAs::Caller),
+        work: GroupWork::Tests("cluster", RunAs::Caller),
     },
     Group {
         name: "store-etcd",
         about: "the store and servers on a real etcd",
         phase: GroupPhase::Concurrent,
         long_only: false,
-        skip_reason: host::etcd,
-        work: GroupWork::Tests(Suite::Etcd, RunAs::Caller),
+        work: GroupWork::Tests("etcd", RunAs::Caller),
     },
     Group {
         name: "networks",
         about: "nodes in network namespaces: NAT, mDNS, partitions",
         phase: GroupPhase::Concurrent,
         long_only: false,
-        skip_reason: host::networks,
-        work: GroupWork::Tests(Suite::Networks, RunAs::Caller),
+        work: GroupWork::Tests("networks", RunAs::Caller),
     },
     Group {
         name: "clients",
         about: "the API through nginx, a browser and generated clients",
         phase: GroupPhase::Concurrent,
         long_only: false,
-        skip_reason: host::clients,
-        work: GroupWork::Tests(Suite::Clients, RunAs::Caller),
+        work: GroupWork::Tests("clients", RunAs::Caller),
     },
     Group {
         name: "docker",
         about: "the Docker driver and image workloads, with a private engine and registry",
         phase: GroupPhase::Concurrent,
         long_only: false,
-        skip_reason: host::docker,
-        work: GroupWork::Tests(Suite::Docker, RunAs::Caller),
+        work: GroupWork::Tests("docker", RunAs::Caller),
     },
     Group {
         name: "services",
         about: "service names, published ports, routes and updates under load",
         phase: GroupPhase::Concurrent,
         long_only: false,
-        skip_reason: host::services,
-        work: GroupWork::Tests(Suite::Services, RunAs::Caller),
+        work: GroupWork::Tests("services", RunAs::Caller),
     },
     Group {
         name: "stacks",
         about: "Compose stacks on both engines; volume backups and moves",
         phase: GroupPhase::Concurrent,
         long_only: false,
-        skip_reason: host::stacks,
-        work: GroupWork::Tests(Suite::Stacks, RunAs::Caller),
+        work: GroupWork::Tests("stacks", RunAs::Caller),
     },
     Group {
         name: "agents",
         about: "durable agents through kills, waits and node loss",
         phase: GroupPhase::Concurrent,
         long_only: false,
-        skip_reason: host::agents,
-        work: GroupWork::Tests(Suite::Agents, RunAs::Caller),
+        work: GroupWork::Tests("agents", RunAs::Caller),
     },
     Group {
         name: "e2b",
         about: "the E2B SDKs, MCP clients and the Python package",
         phase: GroupPhase::Concurrent,
         long_only: false,
-        skip_reason: host::e2b,
-        work: GroupWork::Tests(Suite::E2b, RunAs::Caller),
+        work: GroupWork::Tests("e2b", RunAs::Caller),
     },
     Group {
         name: "pools",
         about: "pools on Slurm, a mock of EC2 and a provider program",
         phase: GroupPhase::Concurrent,
         long_only: false,
-        skip_reason: host::pools,
-        work: GroupWork::Tests(Suite::Pools, RunAs::Caller),
+        work: GroupWork::Tests("pools", RunAs::Caller),
     },
     Group {
         name: "grpc",
         about: "the node service through grpcurl and a Python client",
         phase: GroupPhase::Concurrent,
         long_only: false,
-        skip_reason: host::grpc,
-        work: GroupWork::Tests(Suite::Grpc, RunAs::Caller),
+        work: GroupWork::Tests("grpc", RunAs::Caller),
     },
     Group {
         name: "observability",
         about: "metrics in Prometheus, traces over OTLP and history in PostgreSQL",
         phase: GroupPhase::Concurrent,
         long_only: false,
-        skip_reason: host::observability,
-        work: GroupWork::Tests(Suite::Observability, RunAs::Caller),
+        work: GroupWork::Tests("observability", RunAs::Caller),
     },
     Group {
         name: "readme",
         about: "the commands in the README and the manual",
         phase: GroupPhase::Concurrent,
         long_only: false,
-        skip_reason: |_| None,
         work: GroupWork::Check(readme::run),
     },
     Group {
@@ -283,7 +256,6 @@ pub const GROUPS: &[Group] = &[
         about: "the generated reference pages are up to date",
         phase: GroupPhase::Concurrent,
         long_only: false,
-        skip_reason: |_| None,
         work: GroupWork::Check(checks::reference),
     },
     Group {
@@ -291,15 +263,13 @@ pub const GROUPS: &[Group] = &[
         about: "VMs and microVMs on QEMU and libvirt",
         phase: GroupPhase::Emulated,
         long_only: false,
-        skip_reason: host::guests,
-        work: GroupWork::Tests(Suite::Guests, RunAs::Caller),
+        work: GroupWork::Tests("guests", RunAs::Caller),
     },
     Group {
         name: "kvm",
         about: "microVMs on KVM inside an emulated VM: QEMU, and other monitors if supplied",
         phase: GroupPhase::Emulated,
         long_only: true,
-        skip_reason: kvm::unavailable,
         work: GroupWork::Check(kvm::run),
     },
     Group {
@@ -307,7 +277,6 @@ pub const GROUPS: &[Group] = &[
         about: "the package in a Debian 13 VM; with --long also 11 and 12",
         phase: GroupPhase::Emulated,
         long_only: true,
-        skip_reason: |_| machines::unavailable(),
         work: GroupWork::Check(machines::run),
     },
     Group {
@@ -315,7 +284,6 @@ pub const GROUPS: &[Group] = &[
         about: "Prism in plain Docker containers",
         phase: GroupPhase::Concurrent,
         long_only: true,
-        skip_reason: |_| machines::unavailable().or_else(|| host::missing(&["docker", "dockerd"])),
         work: GroupWork::Check(machines::containers),
     },
 ];

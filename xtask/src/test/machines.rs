@@ -8,23 +8,16 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 
 use super::build::INTEGRATION;
-use super::host::missing;
-use super::report::{Counts, Outcome};
-use super::session::{Session, is_root};
+use super::outcome::{Counts, Outcome};
+use super::session::Session;
+use super::tools::{HostView, Needs, missing_tools};
 use crate::repo::Repo;
 use crate::run_foreground;
 
 /// The Debian releases that the package supports.
 const SUITES: [&str; 3] = ["bullseye", "bookworm", "trixie"];
-/// Programs that the scripts need beyond a base Debian installation.
-const TOOLS: &[&str] = &[
-    "mmdebstrap",
-    "mkfs.ext4",
-    "qemu-system-x86_64",
-    "ss",
-    "ssh",
-    "ssh-keygen",
-];
+/// The tools of `disk.sh` and `boot.sh`.
+pub(super) const TOOLS: &[&str] = &["root", "mmdebstrap", "e2fsprogs", "qemu", "iproute2", "ssh"];
 /// Time limit for one VM, covering disk creation, boot and checks.
 const VM_TIMEOUT: Duration = Duration::from_secs(3_600);
 
@@ -63,9 +56,6 @@ fn suites(session: &Session<'_>) -> &'static [&'static str] {
 
 /// Creates missing VM disks at low priority, in a mount namespace so that other tests do not see the mounts.
 pub fn create_disks(session: &Session<'_>) {
-    if !session.options.has_group("machines") || unavailable().is_some() {
-        return;
-    }
     for suite in suites(session) {
         let mut command = Command::new("nice");
         command.args(["-n", "19", "unshare", "--mount"]);
@@ -77,6 +67,11 @@ pub fn create_disks(session: &Session<'_>) {
 
 /// Boots and checks the VMs, at most one per CPU at a time.
 pub fn run(session: &Session<'_>) -> Result<Outcome> {
+    let boot = |view: &_| check_suites(session, view);
+    session.with_tools("machines", suites(session).len(), &Needs::of(TOOLS)?, boot)
+}
+
+fn check_suites(session: &Session<'_>, view: &HostView) -> Result<Outcome> {
     let files = session.directory()?;
     let packages = packages(session.repo)?;
     let package = packages.first().context("there is no package")?;
@@ -98,7 +93,7 @@ pub fn run(session: &Session<'_>) -> Result<Outcome> {
             .env("TMPDIR", &scratch);
         session
             .guest_slots
-            .run(|| run_checks(session, suite, &mut command))
+            .run(|| run_checks(session, suite, &mut view.confine(&command)))
     };
     std::thread::scope(|scope| {
         let threads: Vec<_> = suites(session)
@@ -120,18 +115,10 @@ pub fn containers(session: &Session<'_>) -> Result<Outcome> {
     command
         .arg(&session.built()?.binaries)
         .env("TMPDIR", &scratch);
-    run_checks(session, "container", &mut command)
-}
-
-/// Why this host cannot run VMs, if it cannot.
-pub fn unavailable() -> Option<String> {
-    if std::env::consts::ARCH != "x86_64" {
-        return Some("the machines are x86-64, and this one is not".to_owned());
-    }
-    if !is_root() {
-        return Some("not root, who makes their disks".to_owned());
-    }
-    missing(TOOLS)
+    let needs = Needs::of(TOOLS)?.and(&["docker"])?;
+    session.with_tools("containers", 1, &needs, |view| {
+        run_checks(session, "container", &mut view.confine(&command))
+    })
 }
 
 /// Runs a check script and counts each `ok ...` or `FAILED ...` line as one result.
@@ -161,7 +148,7 @@ pub(super) fn run_checks(
         let diagnostics = result.output.lines().filter(|l| !l.starts_with("ok "));
         output.extend(diagnostics.map(|l| format!("{label}: {l}\n")));
     }
-    Ok(Outcome::Ran { counts, ok, output })
+    Ok(Outcome { counts, ok, output })
 }
 
 /// `cargo xtask machines`: boots one VM for interactive use.
@@ -171,8 +158,8 @@ pub fn main(repo: &Repo, args: &[String]) -> Result<ExitCode> {
             "usage: cargo xtask machines [anna@]SUITE [COMMAND], where SUITE is bullseye, bookworm or trixie"
         );
     };
-    if let Some(why) = unavailable() {
-        bail!("{why}");
+    if let Some(tool) = missing_tools(&Needs::of(TOOLS)?).first() {
+        bail!("a VM needs {}: {}", tool.name, tool.advice);
     }
     let (account, suite) = target.split_once('@').unwrap_or(("root", target));
     if !SUITES.contains(&suite) {

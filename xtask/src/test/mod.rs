@@ -1,14 +1,18 @@
 //! `cargo xtask test`: builds, runs the selected groups and prints one row for each.
 
+mod accounts;
 pub mod build;
 mod catalog;
 mod checks;
+mod declarations;
 mod disk_space;
+mod fresh;
 mod groups;
-mod host;
 mod kvm;
 pub mod machines;
 mod options;
+mod outcome;
+mod python;
 mod readme;
 pub mod released;
 mod remote_only;
@@ -18,8 +22,8 @@ mod session;
 mod shard;
 mod skips;
 mod slots;
-mod tiers;
 mod timing;
+mod tools;
 
 use std::process::ExitCode;
 use std::time::Instant;
@@ -27,11 +31,12 @@ use std::time::Instant;
 use anyhow::Result;
 use parking_lot::Mutex;
 
-use crate::repo::Repo;
+use crate::repo::{Repo, lints_in_build};
 use groups::{GROUPS, Group, GroupPhase, GroupWork};
 use options::TestOptions;
-use report::{Outcome, Report};
-use session::{RunAs, Session};
+use outcome::Outcome;
+use report::Report;
+use session::Session;
 use shard::Shard;
 use timing::PhaseStart;
 
@@ -47,40 +52,61 @@ pub fn main(repo: &Repo, args: &[String]) -> Result<ExitCode> {
     let options = TestOptions::parse(args)?;
     let mut session = Session::new(repo, &options)?;
     if options.no_run {
-        return match session.build()? {
-            Outcome::Ran {
-                ok: false, output, ..
-            } => {
-                eprintln!("{output}");
-                Ok(ExitCode::FAILURE)
-            }
-            _ => Ok(ExitCode::SUCCESS),
-        };
+        let built = session.build()?;
+        eprint!("{}", built.output);
+        return Ok(ExitCode::from(u8::from(!built.ok)));
     }
-    let mut report = Report::new(options.require_all);
+    let mut report = Report::new();
     if options.groups.iter().any(|g| g.phase != GroupPhase::Lint) {
         let start = PhaseStart::now();
         let built = session.build()?;
         report.add("build", session.timings.end_phase("build", &start), built);
         if session.built().is_err() {
-            return Ok(report.finish(&[]));
+            return Ok(report.finish(None));
         }
     }
-    if options.has_group("docker") {
+    if options.has_group("docker") && tools::has_tools(&["docker"])? {
         disk_space::check()?;
     }
-    if options.has_group("machines") && machines::unavailable().is_none() {
+    let boots_machines = options.has_group("machines") && tools::has_tools(machines::TOOLS)?;
+    if boots_machines {
         let start = PhaseStart::now();
         let packaged = machines::package(&session)?;
         let took = session.timings.end_phase("package", &start);
         report.add("package", took, packaged);
     }
-    let report = run_phases(&session, report);
-    session.timings.print(options.times);
-    Ok(report.finish(&session.skips.sorted()))
+    let report = run_phases(&session, report, boots_machines);
+    Ok(summarise(&session, report))
 }
 
-fn run_phases(session: &Session<'_>, report: Report) -> Report {
+/// Prints what did not run and what failed, and returns the exit code.
+fn summarise(session: &Session<'_>, report: Report) -> ExitCode {
+    let options = session.options;
+    if options.times {
+        session.timings.print();
+    }
+    let mut lines = match options.skips {
+        true => session.skips.details(),
+        false => Vec::new(),
+    };
+    lines.extend(session.skips.summary());
+    if options.has_group("tidy") && !options.clippy_pass && !lints_in_build() {
+        lines.push("clippy did not run; `cargo xtask test tidy` runs it".to_owned());
+    }
+    let not_hidden = session.views.why_not_hidden();
+    lines.extend(
+        not_hidden.map(|why| format!("undeclared tools were hidden only from PATH: {why}")),
+    );
+    lines.iter().for_each(|line| println!("{line}"));
+    let unmet = if report.skipped() > session.skips.optional() {
+        Some("--require all, and a test was skipped for a missing tool")
+    } else {
+        not_hidden.map(|_| "--require all, and tests could reach undeclared tools")
+    };
+    report.finish(unmet.filter(|_| options.require_all))
+}
+
+fn run_phases(session: &Session<'_>, report: Report, boots_machines: bool) -> Report {
     let report = Mutex::new(report);
     let in_phase = |phase| {
         session
@@ -113,7 +139,9 @@ fn run_phases(session: &Session<'_>, report: Report) -> Report {
         .filter(|_| long)
         .for_each(run);
     let waiting = std::thread::scope(|scope| {
-        scope.spawn(|| machines::create_disks(session));
+        if boots_machines {
+            scope.spawn(|| machines::create_disks(session));
+        }
         scope.spawn(|| {
             in_phase(GroupPhase::Background)
                 .filter(|_| !long)
@@ -136,16 +164,15 @@ fn run_phases(session: &Session<'_>, report: Report) -> Report {
 /// Returns `None` if `-p` or `--shard` selected none of the group's tests.
 fn run_group(group: &Group, session: &Session<'_>) -> Option<Result<Outcome>> {
     let mut runs = Vec::new();
-    if let GroupWork::Tests(suite, who) = group.work {
-        runs.extend(session.runs.iter().filter(|run| run.suite() == suite));
-        runs.retain(|run| who == RunAs::Caller || run.depends_on_account());
+    if let GroupWork::Tests(name, who) = group.work {
+        runs.extend(session.runs.iter().filter(|run| run.group() == name));
+        if who.is_ordinary() {
+            runs.retain(|run| run.declared.also_as_user && !run.declared.needs.contains("root"));
+        }
         let is_partial = session.options.package.is_some() || session.options.shard != Shard::WHOLE;
         if runs.is_empty() && is_partial {
             return None;
         }
-    }
-    if let Some(reason) = (group.skip_reason)(session) {
-        return Some(Ok(Outcome::Skipped(reason)));
     }
     Some(match group.work {
         GroupWork::Tests(_, who) => session

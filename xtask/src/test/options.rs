@@ -8,10 +8,14 @@ use crate::profile::Profile;
 
 /// What to build and run.
 pub struct TestOptions {
-    /// Treat a skipped group or required test as a failure.
+    /// Fail if a tool is missing or cannot be hidden.
     pub require_all: bool,
-    /// Print the duration of each slow test.
+    /// Print the duration of each phase and slow test.
     pub times: bool,
+    /// Print each skipped test.
+    pub skips: bool,
+    /// Run clippy even if the build was not linted, which compiles the workspace a second time.
+    pub clippy_pass: bool,
     /// Run the long tier too.
     pub long: bool,
     /// Stop after the build.
@@ -33,7 +37,7 @@ impl TestOptions {
     pub fn parse(args: &[String]) -> Result<Self> {
         let (mut require_all, mut times, mut long) = (false, false, false);
         let (mut profile, mut package, mut words) = (None, None, Vec::new());
-        let (mut no_run, mut shard) = (false, Shard::WHOLE);
+        let (mut no_run, mut skips, mut shard) = (false, false, Shard::WHOLE);
         let mut args = args.iter().map(String::as_str);
         while let Some(arg) = args.next() {
             match arg {
@@ -43,6 +47,7 @@ impl TestOptions {
                 },
                 "--require=all" => require_all = true,
                 "--times" => times = true,
+                "--skips" => skips = true,
                 "--long" => long = true,
                 "--no-run" => no_run = true,
                 "--shard" => shard = Shard::parse(args.next().unwrap_or_default())?,
@@ -58,6 +63,7 @@ impl TestOptions {
                 word => words.push(word.to_owned()),
             }
         }
+        let clippy_pass = long || require_all || !words.is_empty();
         let all = GROUPS.iter();
         let groups = if package.is_some() {
             all.filter(|g| matches!(g.work, GroupWork::Tests(..)))
@@ -74,6 +80,8 @@ impl TestOptions {
         Ok(Self {
             require_all,
             times,
+            skips,
+            clippy_pass,
             long,
             no_run,
             shard,

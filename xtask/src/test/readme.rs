@@ -2,17 +2,18 @@
 //!
 //! Pages run as an ordinary user, and with `--long` also as root. An indented `prismd dev` line starts a server in the
 //! background. A `yaml` block whose first line is `# NAME.yaml` is written to that file. `cargo run --` runs
-//! the `prismctl` that is already built.
+//! the `prismctl` that is already built. A page declares its tools in a line such as `<!-- needs: curl -->`.
 
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, chown, symlink};
 
 use anyhow::{Context, Result};
 
-use super::host;
-use super::report::{Counts, Outcome};
-use super::session::{RunAs, Session, command_as, set_home};
-use super::skips::SkippedTest;
+use super::accounts::{RunAs, command_as, set_home};
+use super::outcome::Outcome;
+use super::session::Session;
+use super::tools::{HostView, Needs, has_tools};
+use crate::repo::TextFile;
 
 /// The pages whose commands are tested.
 const PAGES: &[&str] = &["README.md", "docs/getting-started/", "docs/how-to/"];
@@ -40,61 +41,37 @@ trap 'code=$?; set +e; [ -z \"$(jobs -p)\" ] || kill $(jobs -p); wait; exit $cod
 
 /// Runs every page. Root runs them as an ordinary user if that user can create sandboxes.
 pub fn run(session: &Session<'_>) -> Result<Outcome> {
-    let mut counts = Counts::default();
-    let mut failures = String::new();
     let mut documents = session.repo.texts(&[".md"])?;
     documents.retain(|page| {
         PAGES.iter().any(|p| page.path.starts_with(p)) && page.text.contains("```sh\n")
     });
     anyhow::ensure!(!documents.is_empty(), "no page has an `sh` block");
-    let has_second_account = host::second_account(session).is_none();
+    let has_second_account = has_tools(RunAs::SecondAccount.needs())?;
     let run_as: &[RunAs] = match (has_second_account, session.options.long) {
         (true, true) => &[RunAs::Caller, RunAs::User],
         (true, false) => &[RunAs::User],
         (false, _) => &[RunAs::Caller],
     };
+    let mut outcome = Outcome::empty();
     for run_as in run_as {
         for page in &documents {
-            let (document, blocks) = (&page.path, blocks(&page.text));
-            if blocks
-                .iter()
-                .any(|b| b.lines().any(|l| l.starts_with("etcd ")))
-                && let Some(reason) = host::etcd(session)
-            {
-                session.skips.add(SkippedTest {
-                    label: document.clone(),
-                    reason,
-                    optional: false,
-                });
-                counts.skipped += 1;
-                continue;
-            }
-            let started = std::time::Instant::now();
-            let failure = script(session, &blocks.join("\n"), session.account(*run_as))?;
-            session.timings.add_test(started.elapsed(), document);
-            match failure {
-                None => counts.passed += 1,
-                Some(output) => {
-                    counts.failed += 1;
-                    let user = if *run_as == RunAs::User {
-                        " as a user"
-                    } else {
-                        ""
-                    };
-                    failures.push_str(&format!("{document}{user}:\n{output}\n"));
-                }
-            }
+            let needs =
+                Needs::from_comment(&page.text, "<!-- needs:").context(page.path.clone())?;
+            let run = |view: &_| run_page(session, page, run_as.uid(), view);
+            outcome = outcome.and(session.with_tools(&page.path, 1, &needs, run)?);
         }
     }
-    Ok(Outcome::Ran {
-        counts,
-        ok: failures.is_empty(),
-        output: failures,
-    })
+    Ok(outcome)
 }
 
-/// Runs a script in a fresh home directory. Returns its output if it failed.
-fn script(session: &Session<'_>, text: &str, uid: Option<u32>) -> Result<Option<String>> {
+/// Runs a page's commands in a fresh home directory.
+fn run_page(
+    session: &Session<'_>,
+    page: &TextFile,
+    uid: Option<u32>,
+    view: &HostView,
+) -> Result<Outcome> {
+    let text = blocks(&page.text).join("\n");
     let stage = session.stage.clone();
     let home = session.home(uid)?;
     let (bin, work) = (home.join("bin"), home.join("work"));
@@ -106,17 +83,24 @@ fn script(session: &Session<'_>, text: &str, uid: Option<u32>) -> Result<Option<
     symlink(stage.join("examples"), work.join("examples"))?;
     let script = home.join("script.sh");
     fs::write(&script, format!("{PRELUDE}{text}"))?;
-    let path = std::env::join_paths([bin, stage].into_iter().chain(std::env::split_paths(
-        &std::env::var_os("PATH").unwrap_or_default(),
-    )))?;
+    let path = std::env::join_paths([bin, stage])?;
     let mut command = command_as(uid, "bash");
     command.arg("-x").arg(&script);
     command.current_dir(&work).env("PATH", path);
     set_home(&mut command, &home);
     // Otherwise root would use /var/lib and find the state of an earlier run there.
     command.env("XDG_STATE_HOME", home.join(".local/state"));
-    let outcome = session.run(&mut command).context("running a script")?;
-    Ok((!outcome.ok).then_some(outcome.output))
+    let ended = session.run(&mut view.confine(&command))?;
+    session.timings.add_test(ended.elapsed, &page.path);
+    let mut outcome = Outcome::of_check(ended.ok, String::new());
+    if ended.ok {
+        outcome.counts.passed = 1;
+    } else {
+        let account = if uid.is_some() { " (user)" } else { "" };
+        outcome.output = format!("FAILED {}{account}:\n{}\n", page.path, ended.output);
+        outcome.counts.failed = 1;
+    }
+    Ok(outcome)
 }
 
 fn blocks(markdown: &str) -> Vec<String> {

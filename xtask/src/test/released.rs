@@ -6,7 +6,9 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
+use super::catalog::TestRun;
 use super::session::{BUILD_TIMEOUT, Session};
+use super::tools::missing_tools;
 use crate::process;
 use crate::repo::Repo;
 
@@ -17,8 +19,8 @@ pub struct Release {
     /// The benchmark that compares the checkout with this release.
     pub bench: &'static str,
     commit: &'static str,
-    /// The group of each such test, and the start of its label.
-    tests: &'static [(&'static str, &'static str)],
+    /// The tool that a test declares to get this release.
+    tool: &'static str,
 }
 
 /// The releases that tests start.
@@ -27,28 +29,23 @@ pub const RELEASES: [Release; 2] = [
         variable: "PRISM_RELEASED_BIN_DIR",
         bench: "sandbox-start",
         commit: "2cf3f6e3e0d0991aa9bfdbf69a891bae064962eb",
-        tests: &[("cluster", "prism-e2e upgrade::three_servers_")],
+        tool: "release_2",
     },
     Release {
         variable: "PRISM_AGENTS_RELEASED_BIN_DIR",
         bench: "python-upload",
         commit: "97f93f767db78b53eef9bc0031677425ddef0cb9",
-        tests: &[
-            ("agents", "prism-e2e agents::replay::released_"),
-            ("cluster", "prism-e2e upgrade::services_"),
-        ],
+        tool: "release_3",
     },
 ];
 
 impl Release {
-    /// Whether a selected test starts this release.
+    /// Whether a test that will run starts this release.
     pub fn is_needed(&self, session: &Session<'_>) -> bool {
-        self.tests.iter().any(|&(group, label)| {
-            session.options.has_group(group)
-                && session
-                    .runs
-                    .iter()
-                    .any(|run| run.label().starts_with(label))
+        let starts_it = |run: &&TestRun| run.declared.needs.contains(self.tool);
+        let mut runs = session.runs.iter().filter(starts_it);
+        runs.any(|run| {
+            session.options.has_group(run.group()) && missing_tools(&run.declared.needs).is_empty()
         })
     }
 }

@@ -5,15 +5,11 @@ use std::process::Command;
 
 use anyhow::{Result, ensure};
 
-use super::report::Outcome;
+use super::accounts::RunAs;
+use super::outcome::Outcome;
 use super::runner;
-use super::session::{BUILD_TIMEOUT, RunAs, Session};
-
-/// The programs that `scripts/cross-build-macos` needs.
-pub const MACOS_TOOLS: &[&str] = &[
-    "/opt/prism-test/macos/bin/cargo",
-    "/opt/prism-test/zig/bin/cargo-zigbuild",
-];
+use super::session::{BUILD_TIMEOUT, Session};
+use super::tools::Needs;
 
 /// Runs the tests of remote commands against the ordinary `prismd`.
 pub fn test(session: &Session<'_>) -> Result<Outcome> {
@@ -39,15 +35,22 @@ pub fn test(session: &Session<'_>) -> Result<Outcome> {
     for name in ["prismd", "prism-vm"] {
         fs::hard_link(session.stage.join(name), binaries.join(name))?;
     }
-    let runs = Vec::from_iter(session.runs.iter().filter(|run| run.tests_remote_cli()));
+    let runs = Vec::from_iter(
+        session
+            .runs
+            .iter()
+            .filter(|run| run.declared.also_with_remote_cli),
+    );
     runner::run_all(session, &runs, RunAs::Caller, &binaries)
 }
 
 /// Compiles and links for ARM64 macOS.
 pub fn build_for_macos(session: &Session<'_>) -> Result<Outcome> {
     let script = session.repo.root.join("scripts/cross-build-macos");
-    build(session, Command::new("nice").args(["-n", "19"]).arg(script))?;
-    Ok(Outcome::empty())
+    session.with_tools("macos", 1, &Needs::of(&["macos_toolchain"])?, |_| {
+        build(session, Command::new("nice").args(["-n", "19"]).arg(script))?;
+        Ok(Outcome::empty())
+    })
 }
 
 fn build(session: &Session<'_>, command: &mut Command) -> Result<()> {

@@ -8,10 +8,12 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use anyhow::{Context, Result};
 
-use super::catalog::{Suite, TestRun};
-use super::report::{Counts, Outcome};
-use super::session::{RunAs, Session, command_as, set_home};
+use super::accounts::{RunAs, command_as, set_home};
+use super::catalog::TestRun;
+use super::outcome::{Counts, Outcome};
+use super::session::Session;
 use super::skips;
+use super::tools::HostView;
 
 /// Runs all of `runs` and sums their results. The caller's account tests the programs in `binaries`.
 pub fn run_all(
@@ -20,17 +22,20 @@ pub fn run_all(
     who: RunAs,
     binaries: &Path,
 ) -> Result<Outcome> {
-    let (slots, threads) = match runs.first().map(|run| run.suite()) {
+    let (slots, threads) = match runs.first().map(|run| run.group()) {
         // These count the host's cgroups, mounts and memory.
-        Some(Suite::Sandbox) => (&session.slots, 1),
-        Some(Suite::Guests) => (&session.guest_slots, session.guest_slots.capacity),
+        Some("sandbox") => (&session.slots, 1),
+        Some("guests") => (&session.guest_slots, session.guest_slots.capacity),
         _ => (&session.slots, session.slots.capacity),
     };
     let next = AtomicUsize::new(0);
     let work = || -> Result<Outcome> {
         let mut outcome = Outcome::empty();
         while let Some(run) = runs.get(next.fetch_add(1, Ordering::Relaxed)) {
-            outcome = outcome.and(slots.run(|| run_one(session, run, who, binaries))?);
+            let needs = run.declared.needs.and(who.needs())?;
+            let start = |view: &_| slots.run(|| run_one(session, run, who, binaries, view));
+            let label = label(run, who);
+            outcome = outcome.and(session.with_tools(&label, run.names.len(), &needs, start)?);
         }
         Ok(outcome)
     };
@@ -44,8 +49,18 @@ pub fn run_all(
     })
 }
 
-fn run_one(session: &Session<'_>, run: &TestRun, who: RunAs, binaries: &Path) -> Result<Outcome> {
-    let uid = session.account(who);
+fn label(run: &TestRun, who: RunAs) -> String {
+    run.label() + if who.is_ordinary() { " (user)" } else { "" }
+}
+
+fn run_one(
+    session: &Session<'_>,
+    run: &TestRun,
+    who: RunAs,
+    binaries: &Path,
+    view: &HostView,
+) -> Result<Outcome> {
+    let uid = who.uid();
     let mut command = command(session, run, uid, binaries)?;
     // Without the variable, the sandbox tests would repeat themselves as an ordinary user.
     command
@@ -62,22 +77,22 @@ fn run_one(session: &Session<'_>, run: &TestRun, who: RunAs, binaries: &Path) ->
     fs::write(&skip_file, "")?;
     // A test may change to another account before it skips.
     fs::set_permissions(&skip_file, fs::Permissions::from_mode(0o666))?;
-    let ended = session.run(command.env(skips::VARIABLE, &skip_file))?;
-    let account = if uid.is_some() { " (user)" } else { "" };
-    let label = run.label() + account;
+    command.env(skips::VARIABLE, &skip_file);
+    let ended = session.run(&mut view.confine(&command))?;
+    let label = label(run, who);
     let skips = fs::read_to_string(&skip_file).with_context(|| format!("reading {skip_file:?}"))?;
-    let origin = format!("{}{account}", run.program.package_name);
-    let skipped = session.skips.add_file(&origin, &skips);
+    let skipped = session.skips.add_file(&run.program.package_name, &skips);
     let output = match ended.ok {
         true => String::new(),
         false => format!(
-            "FAILED {label} ({} s):\n{}\n",
+            "FAILED {label} ({} s; declares {}):\n{}\n",
             ended.elapsed.as_secs(),
+            run.declared.needs,
             ended.output
         ),
     };
     session.timings.add_test(ended.elapsed, &label);
-    Ok(Outcome::Ran {
+    Ok(Outcome {
         counts: Counts::parse(&ended.output).with_skips(skipped),
         ok: ended.ok,
         output,

@@ -1,42 +1,30 @@
-//! State shared by one run of `cargo xtask test`: the build, the selected tests, scratch space and accounts.
+//! State shared by one run of `cargo xtask test`: the build, the selected tests, scratch space and tools.
 
-use std::ffi::OsStr;
 use std::fs;
-use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
-use std::path::{Path, PathBuf};
+use std::os::unix::fs::chown;
+use std::path::PathBuf;
 use std::process::Command;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
+use super::accounts::create_readable;
 use super::build::{self, BuildArtifacts};
 use super::catalog::{self, TestRun};
 use super::options::TestOptions;
-use super::report::{Counts, Outcome};
+use super::outcome::{Counts, Outcome};
 use super::skips::SkipLog;
 use super::slots::TestSlots;
 use super::timing::Timings;
+use super::tools::{HostView, HostViews, Needs, missing_tools};
 use crate::process::{self, CommandOutcome};
 use crate::repo::Repo;
-
-/// The account that `scripts/setup-test-host` creates. Without it, tests run as `nobody`.
-const ACCOUNT: &str = "prism-test";
-const NOBODY: u32 = 65_534;
 
 /// Time limit of one test process.
 const TEST_TIMEOUT: Duration = Duration::from_secs(1_500);
 /// Time limit of the build and of clippy, generous because compilers are slow rather than stuck.
 pub const BUILD_TIMEOUT: Duration = Duration::from_secs(3 * 3_600);
-
-/// The account that runs a test.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum RunAs {
-    /// The account that runs xtask.
-    Caller,
-    /// An ordinary user, even when root runs xtask.
-    User,
-}
 
 /// One run of the tests.
 pub struct Session<'a> {
@@ -50,7 +38,9 @@ pub struct Session<'a> {
     pub slots: TestSlots,
     /// Limits emulated guests, each of which keeps a CPU busy.
     pub guest_slots: TestSlots,
-    /// The tests that reported a skip.
+    /// What tests with different tools see of this host.
+    pub views: HostViews,
+    /// The tests that did not run.
     pub skips: SkipLog,
     /// The durations of phases and tests.
     pub timings: Timings,
@@ -68,6 +58,7 @@ impl<'a> Session<'a> {
     pub fn new(repo: &'a Repo, options: &'a TestOptions) -> Result<Self> {
         // Kept short: it holds Unix sockets, whose paths are limited to 107 bytes.
         let scratch = std::env::temp_dir().join(format!("px{}", std::process::id()));
+        ensure!(!scratch.exists(), "{scratch:?} exists; remove it");
         create_readable(&scratch)?;
         Ok(Self {
             repo,
@@ -75,6 +66,7 @@ impl<'a> Session<'a> {
             runs: Vec::new(),
             slots: TestSlots::for_host(),
             guest_slots: TestSlots::per_cpu(),
+            views: HostViews::new(scratch.clone(), repo.root.clone()),
             skips: SkipLog::default(),
             timings: Timings::default(),
             stage: scratch.join("stage"),
@@ -99,7 +91,7 @@ impl<'a> Session<'a> {
             output += &outcome.output;
         }
         let built = build::parse_output(&output)?;
-        self.runs = catalog::select(self.repo, &built.tests, self.options)?;
+        self.runs = catalog::select(&built.tests, self.options)?;
         if !self.options.no_run {
             self.copy_programs_to_stage(&built)?;
         }
@@ -115,7 +107,7 @@ impl<'a> Session<'a> {
 
     fn copy_programs_to_stage(&self, built: &BuildArtifacts) -> Result<()> {
         create_readable(&self.stage)?;
-        let tests = self.runs.iter().filter(|run| run.depends_on_account());
+        let tests = self.runs.iter().filter(|run| run.declared.also_as_user);
         let mut files: Vec<PathBuf> = tests.map(|run| run.program.path.clone()).collect();
         files.dedup();
         files.push(self.repo.root.join("examples"));
@@ -145,12 +137,35 @@ impl<'a> Session<'a> {
 
     /// Runs a command whose exit status is the result.
     pub fn check(&self, command: &mut Command) -> Result<Outcome> {
-        let outcome = self.run(command)?;
-        Ok(Outcome::Ran {
-            counts: Counts::parse(&outcome.output),
-            ok: outcome.ok,
-            output: outcome.output,
+        let ended = self.run(command)?;
+        Ok(Outcome {
+            counts: Counts::parse(&ended.output),
+            ok: ended.ok,
+            output: ended.output,
         })
+    }
+
+    /// Like [`Self::check`], for a command that sees only these tools. Skips it if one is missing.
+    pub fn check_with(&self, label: &str, tools: &[&str], command: &Command) -> Result<Outcome> {
+        self.with_tools(label, 1, &Needs::of(tools)?, |view| {
+            self.check(&mut view.confine(command))
+        })
+    }
+
+    /// Calls `work` with a view of this host that has only these tools. If one is missing, skips that many tests instead.
+    pub fn with_tools(
+        &self,
+        label: &str,
+        tests: usize,
+        needs: &Needs,
+        work: impl FnOnce(&HostView) -> Result<Outcome>,
+    ) -> Result<Outcome> {
+        let missing = missing_tools(needs);
+        if missing.is_empty() {
+            return work(&*self.views.get(needs)?);
+        }
+        self.skips.add_missing(label, tests as u64, missing);
+        Ok(Outcome::skipped(tests as u64))
     }
 
     /// Creates an empty scratch directory.
@@ -169,23 +184,6 @@ impl<'a> Session<'a> {
         chown(&home, uid, uid)?;
         Ok(home)
     }
-
-    /// The UID to run a test as, or `None` to stay with the current user.
-    pub fn account(&self, run_as: RunAs) -> Option<u32> {
-        (run_as == RunAs::User && is_root()).then(|| {
-            let accounts = fs::read_to_string("/etc/passwd").unwrap_or_default();
-            accounts
-                .lines()
-                .find_map(|l| {
-                    l.strip_prefix(ACCOUNT)?
-                        .strip_prefix(":")?
-                        .split(':')
-                        .nth(1)
-                })
-                .and_then(|uid| uid.parse().ok())
-                .unwrap_or(NOBODY)
-        })
-    }
 }
 
 impl Drop for Session<'_> {
@@ -194,46 +192,4 @@ impl Drop for Session<'_> {
             eprintln!("xtask: {:?} was not removed: {e}", self.scratch);
         }
     }
-}
-
-/// Whether xtask runs as root.
-pub fn is_root() -> bool {
-    fs::metadata("/proc/self").is_ok_and(|m| m.uid() == 0)
-}
-
-/// Isolates a command from the caller's configuration, using `home` for its home and temporary files.
-pub fn set_home(command: &mut Command, home: &Path) {
-    for name in [
-        "XDG_CONFIG_HOME",
-        "XDG_DATA_HOME",
-        "XDG_STATE_HOME",
-        "XDG_CACHE_HOME",
-        "XDG_RUNTIME_DIR",
-        "PRISM_CONTEXT",
-        "PRISM_API",
-        "PRISM_TOKEN",
-    ] {
-        command.env_remove(name);
-    }
-    command.env("PRISM_REGISTRIES", "127.0.0.1,localhost");
-    command.env("HOME", home).env("TMPDIR", home.join("tmp"));
-}
-
-/// A command that runs as `uid`, or as the caller.
-pub fn command_as(uid: Option<u32>, program: impl AsRef<OsStr>) -> Command {
-    let Some(id) = uid.map(|uid| uid.to_string()) else {
-        return Command::new(program);
-    };
-    let mut command = Command::new("setpriv");
-    command
-        .args(["--reuid", &id, "--regid", &id, "--clear-groups", "--"])
-        .arg(program);
-    command
-}
-
-/// Creates a directory that other accounts can enter, whatever the umask.
-fn create_readable(path: &Path) -> Result<()> {
-    fs::create_dir(path)
-        .and_then(|()| fs::set_permissions(path, fs::Permissions::from_mode(0o755)))
-        .with_context(|| format!("creating {path:?}"))
 }

@@ -4,9 +4,6 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-/// How many of the slowest tests are printed without `--times`.
-const SLOWEST: usize = 10;
-
 /// The durations measured so far.
 #[derive(Default)]
 pub struct Timings {
@@ -53,16 +50,15 @@ impl Timings {
         }
     }
 
-    /// Prints the phases, and either all recorded tests or the slowest.
-    pub fn print(&self, all_tests: bool) {
+    /// Prints the phases, and the recorded tests, slowest first.
+    pub fn print(&self) {
         let phases = self.phases.lock();
         for line in phases.iter() {
             println!("{line}");
         }
         let mut tests = self.tests.lock();
         tests.sort();
-        let shown = if all_tests { tests.len() } else { SLOWEST };
-        for (took, label) in tests.iter().rev().take(shown) {
+        for (took, label) in tests.iter().rev() {
             println!("{:>8.1} s  {label}", took.as_secs_f64());
         }
     }

@@ -90,6 +90,7 @@ const SAME_RING_ALLOWED: &[(&str, &[&str])] = &[
     ("prism-driver", &["prism-runtime"]),
     ("prism-driver-kit", &["prism-driver", "prism-test-kit"]),
     ("prism-store-kit", &["prism-store"]),
+    ("prism-test-kit", &["prism-test-macros"]),
     (
         "prism-image",
         &["prism-fs", "prism-objects", "prism-sys", "prism-faults"],
@@ -366,7 +367,7 @@ fn check_internal(
     (other, other_path): (&str, &str),
     dev: bool,
 ) -> Option<String> {
-    // The test kit has no dependencies, and tests in every ring use it to report skips.
+    // Tests in every ring use the test kit to declare their tools and report skips.
     if dev && other == "prism-test-kit" {
         return None;
     }

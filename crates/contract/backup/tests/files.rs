@@ -6,6 +6,7 @@ use prism_backup::{
     BackupError, BackupHeader, DecryptingReader, ENCRYPTED_MAGIC, EncryptingWriter, Item, MAGIC,
     Reader, Summary, Writer,
 };
+use prism_test_kit::long;
 use proptest::prelude::*;
 
 const PASSPHRASE: &str = "correct horse battery";
@@ -193,6 +194,7 @@ fn malicious_files_are_rejected_early() {
 }
 
 #[test]
+#[long]
 fn decryption_requires_the_right_passphrase() {
     for size in [0, 1, 65_536, 65_537, 131_072] {
         let content: Vec<u8> = (0..size).map(|n| u8::try_from(n % 251).unwrap()).collect();

@@ -15,16 +15,6 @@ use tempfile::TempDir;
 /// Timeout for every operation.
 pub const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Whether etcd is installed.
-pub fn has_etcd() -> bool {
-    Command::new("etcd")
-        .arg("--version")
-        .stdout(Stdio::null())
-        .stderr(Stdio::null())
-        .status()
-        .is_ok_and(|status| status.success())
-}
-
 /// Finds free ports below the ephemeral range, so that outgoing connections cannot take one while
 /// etcd is down.
 ///
@@ -234,8 +224,8 @@ impl Etcd {
     /// # Panics
     /// If etcd is not running.
     pub fn signal(&self, signal: &str) {
-        let status = Command::new("kill")
-            .args([format!("-{signal}"), self.pid().to_string()])
+        let status = Command::new("sh")
+            .args(["-c", &format!("kill -{signal} {}", self.pid())])
             .status();
         assert!(status.is_ok_and(|s| s.success()), "kill -{signal}");
     }

@@ -1,11 +1,13 @@
-//! Reports tests that cannot run on this host, which libtest would count as passed. Also has shared
-//! assertions.
+//! What tests in every crate share: the declaration of their tier and tools, skips that libtest would count as passed,
+//! and assertions.
 
 #![forbid(unsafe_code)]
 
 use std::cell::RefCell;
 use std::fs::File;
 use std::io::Write;
+
+pub use prism_test_macros::{every_test, long, needs, quick};
 
 /// The environment variable that names the file of skips. Each line is `TEST<TAB>REASON[<TAB>optional]`.
 pub const SKIP_FILE: &str = "PRISM_TEST_SKIP_FILE";
@@ -17,7 +19,7 @@ thread_local! {
 /// Whether a prepared test host must be able to run a test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Requirement {
-    /// `scripts/setup-test-host` supplies what is missing, so the skip fails `--require all`.
+    /// A prepared host has what is missing, so the skip fails `--require all`. Declare programs with [`needs`] instead.
     Required,
     /// The test needs hardware, a kernel feature, external data or another account.
     Optional,

@@ -2,9 +2,12 @@
 
 use prism_lifecycle::Input;
 use prism_spec::parse_workload_file;
+use prism_test_kit::every_test;
 use prism_types::{DriverStatus, Health};
 
 use crate::node::{ID, TestNode};
+
+every_test!(group(guests), needs(qemu));
 
 fn vm(extra: &str) -> TestNode {
     let image = format!("https://example.com/a.qcow2@sha256:{:064}", 0);

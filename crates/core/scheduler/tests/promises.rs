@@ -7,7 +7,7 @@ use crate::rounds;
 use common::*;
 use prism_scheduler::{Config, explain_job};
 use prism_state::*;
-use prism_test_kit::assert_contains;
+use prism_test_kit::{assert_contains, long};
 use prism_types::*;
 use proptest::prelude::*;
 use rounds::*;
@@ -56,6 +56,7 @@ fn a_job_waiting_for_one_node_does_not_block_others() {
 }
 
 #[test]
+#[long]
 fn jobs_that_do_not_fit_do_not_block_others() {
     let mut w = World::new(1, 4);
     for n in 1..=5_000 {
@@ -197,6 +198,7 @@ fn fill_namespace(w: &mut World, jobs: u64, tasks: u32, each: Resources) {
 }
 
 #[test]
+#[long]
 fn a_namespace_gets_half_however_many_jobs_the_other_has() {
     for (jobs, tasks) in [(7, 10_000), (2_000, 1)] {
         for is_late in [false, true] {

@@ -1,7 +1,9 @@
 //! Tests that small requests cannot expand in memory and that large valid requests work.
 
 use prism_spec::{WireKind, Work, parse_wire};
-use prism_test_kit::assert_contains;
+use prism_test_kit::{assert_contains, every_test};
+
+every_test!(long);
 
 fn error_message(body: &str) -> String {
     parse_wire(WireKind::Job, body).unwrap_err().to_string()

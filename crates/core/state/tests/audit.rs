@@ -4,6 +4,7 @@ use crate::common;
 
 use common::*;
 use prism_state::*;
+use prism_test_kit::long;
 use prism_types::*;
 use serde::Serialize;
 
@@ -168,6 +169,7 @@ fn altering_or_deleting_an_event_breaks_the_chain() {
 }
 
 #[test]
+#[long]
 fn a_job_flood_does_not_evict_other_event_classes_or_namespaces() {
     let mut w = world();
     w.ok(namespace("quiet", Quota::default()));

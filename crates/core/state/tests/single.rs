@@ -4,6 +4,7 @@ use crate::common;
 
 use common::*;
 use prism_state::*;
+use prism_test_kit::long;
 use prism_types::*;
 
 fn submit_single_instance(w: &mut World) -> JobId {
@@ -327,6 +328,7 @@ fn model(node_timeout: u64) -> u32 {
 }
 
 #[test]
+#[long]
 fn runs_never_overlap_despite_partitions_and_leader_changes() {
     let runs = model(LEASE.0);
     assert!(runs > 2_000, "only {runs} runs: that shows nothing");

@@ -1,8 +1,11 @@
 //! Runs the driver conformance suite.
 
 use prism_driver_kit::conformance::{TestCase, exec_cases, required_cases};
+use prism_test_kit::{every_test, long};
 
 use crate::fixture::DockerFixture;
+
+every_test!(needs(docker));
 
 fn run(cases: Vec<TestCase>) {
     for (name, case) in cases {
@@ -12,6 +15,7 @@ fn run(cases: Vec<TestCase>) {
 }
 
 #[test]
+#[long]
 fn the_driver_conforms() {
     run(required_cases::<DockerFixture>());
 }

@@ -6,19 +6,22 @@ use std::fs;
 use prism_driver_kit::conformance::FIRST;
 use prism_driver_kit::docker::DockerEngine;
 use prism_spec::KindSpec;
+use prism_test_kit::every_test;
 use prism_types::ResolvedImage;
 
 use crate::fixture::{DockerFixture, DockerRig, script};
+
+every_test!(long, needs(docker, docker26));
 
 const APP: &str = "127.0.0.1:5000/app";
 const FOREIGN: &str = "linux/s390x";
 const SEVERAL: &str = "linux/amd64,linux/arm64,linux/s390x";
 
-fn open() -> Option<DockerRig> {
-    let mut engine = DockerEngine::with_containerd_store()?;
+fn open() -> DockerRig {
+    let mut engine = DockerEngine::with_containerd_store();
     engine.start_registry();
     let image = engine.build_image("test", "", &[]);
-    Some(DockerRig::open(DockerFixture { engine, image }))
+    DockerRig::open(DockerFixture { engine, image })
 }
 
 fn docker(rig: &DockerRig, args: &[&str]) -> String {
@@ -68,7 +71,7 @@ fn prepare(
 
 #[test]
 fn a_rebuilt_tag_overrides_the_registry_until_it_is_pushed() {
-    let Some(rig) = open() else { return };
+    let rig = open();
     publish(&rig, 1, "linux");
     let rebuilt = build(&rig, 2, "linux");
     let image = resolve(&rig);
@@ -79,7 +82,7 @@ fn a_rebuilt_tag_overrides_the_registry_until_it_is_pushed() {
 
 #[test]
 fn an_outdated_pull_is_not_used_even_during_an_outage() {
-    let Some(mut rig) = open() else { return };
+    let mut rig = open();
     let [old, new] = [1, 2].map(|version| publish(&rig, version, "linux"));
     docker(&rig, &["pull", &old]);
     docker(&rig, &["tag", &old, APP]);
@@ -90,7 +93,7 @@ fn an_outdated_pull_is_not_used_even_during_an_outage() {
 
 #[test]
 fn a_build_needs_no_registry() {
-    let Some(mut rig) = open() else { return };
+    let mut rig = open();
     rig.fixture.engine.stop_registry();
     let built = build(&rig, 1, "linux");
     assert_eq!(resolve(&rig).reference, built);
@@ -98,7 +101,7 @@ fn a_build_needs_no_registry() {
 
 #[test]
 fn an_image_outlives_its_tag() {
-    let Some(rig) = open() else { return };
+    let rig = open();
     build(&rig, 1, "linux");
     let first = resolve(&rig);
     build(&rig, 2, "linux");
@@ -109,7 +112,7 @@ fn an_image_outlives_its_tag() {
 
 #[test]
 fn cleanup_removes_only_the_drivers_tag() {
-    let Some(rig) = open() else { return };
+    let rig = open();
     build(&rig, 1, "linux");
     resolve(&rig);
     rig.call(rig.driver.retain_images(BTreeSet::new())).unwrap();
@@ -119,7 +122,7 @@ fn cleanup_removes_only_the_drivers_tag() {
 
 #[test]
 fn a_platform_is_selected_from_several() {
-    let Some(rig) = open() else { return };
+    let rig = open();
     publish(&rig, 1, SEVERAL);
     let env = prepare(&rig, resolve(&rig), Some(FOREIGN)).unwrap();
     assert!(env.contains("ARCH=s390x"), "{env}");
@@ -127,7 +130,7 @@ fn a_platform_is_selected_from_several() {
 
 #[test]
 fn a_foreign_image_needs_its_platform() {
-    let Some(rig) = open() else { return };
+    let rig = open();
     publish(&rig, 1, FOREIGN);
     prepare(&rig, resolve(&rig), None).unwrap_err();
     prepare(&rig, resolve(&rig), Some(FOREIGN)).unwrap();

@@ -5,9 +5,12 @@ use std::fs;
 use prism_driver::{DiskSource, DriverEvent, ExecCommand, ObservedRun, Volume};
 use prism_driver_kit::TestProgram;
 use prism_driver_kit::conformance::{DriverFixture, FIRST, SECOND, wait_for};
+use prism_test_kit::{every_test, needs};
 use prism_types::{ExitStatus, Millis, StopCause};
 
 use crate::fixture::{open, script};
+
+every_test!(needs(docker));
 
 #[test]
 fn a_kill_at_the_memory_limit_is_reported_as_such() {
@@ -82,6 +85,7 @@ fn volumes_are_seeded_once_and_uploads_never_overwrite_them() {
 }
 
 #[test]
+#[needs(procps)]
 fn a_command_is_killed_at_its_timeout() {
     let rig = open();
     rig.start(FIRST, TestProgram::Idle, DiskSource::Empty);

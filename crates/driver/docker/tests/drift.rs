@@ -3,9 +3,12 @@
 use prism_driver::{DiskSource, DriverError, DriverEvent, ObservedRun};
 use prism_driver_kit::TestProgram;
 use prism_driver_kit::conformance::{DriverFixture, FIRST, wait_for};
+use prism_test_kit::every_test;
 use prism_types::{DriftKind, StopCause, TimeMs};
 
 use crate::fixture::{DockerRig, open};
+
+every_test!(needs(docker));
 
 fn start(rig: &DockerRig) -> TimeMs {
     rig.start(FIRST, TestProgram::Idle, DiskSource::Existing)

@@ -2,7 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use prism_test_kit::every_test;
+
 use crate::fixture::{DockerRig, open};
+
+every_test!(needs(docker));
 
 /// Pushes a new version of one tag, and returns the reference that the tag then resolves to.
 fn publish(rig: &DockerRig, version: u32) -> String {

@@ -11,3 +11,7 @@ mod images;
 mod network;
 mod subpaths;
 mod unit;
+
+use prism_test_kit::every_test;
+
+every_test!(group(docker));

@@ -9,9 +9,12 @@ use prism_driver_docker::{NETWORK_INSTANCE_LABEL, NODE_LABEL};
 use prism_driver_kit::conformance::{DriverFixture, FIRST};
 use prism_runtime::ServiceLink;
 use prism_spec::InstanceSpec;
+use prism_test_kit::every_test;
 use prism_types::StopCause;
 
 use crate::fixture::{DockerRig, open, script};
+
+every_test!(needs(docker));
 
 /// Network containers run this test binary, which takes the ticket as a test filter.
 const VALID_TICKET: &str = "the_test_binary_stands_in_for_a_network_container";

@@ -5,8 +5,11 @@ use std::path::PathBuf;
 
 use prism_driver::Volume;
 use prism_driver_kit::conformance::{DriverFixture, FIRST, SECOND};
+use prism_test_kit::every_test;
 
 use crate::fixture::{DockerRig, open, script};
+
+every_test!(needs(docker));
 
 /// Runs [`FIRST`] with the whole volume, prepares [`SECOND`] with a subpath, and returns that path.
 fn prepare_beside_writer(rig: &DockerRig) -> PathBuf {

@@ -38,13 +38,17 @@ fn main() -> std::process::ExitCode {
         snapshot_cases::<MicroVmFixture>(),
     ]
     .concat();
-    harness::run(
-        &[
-            ("guests::conformance", cases.as_slice()),
-            ("guests::instances", instances::CASES),
-            ("guests::tasks", tasks::CASES),
-        ],
-        // Not every host lets ordinary users open /dev/net/tun.
-        &["guests::tasks::a_jail_can_attach_its_tap"],
-    )
+    harness::run(&[
+        (
+            "guests",
+            every_case![group(guests), long, needs(root, qemu, busybox, e2fsprogs)],
+        ),
+        ("guests::conformance", &cases),
+        (
+            "guests::conformance",
+            &[declaration!("a_stop_keeps_the_disk", quick)],
+        ),
+        ("guests::instances", instances::CASES),
+        ("guests::tasks", tasks::CASES),
+    ])
 }

@@ -19,6 +19,7 @@ pub const CASES: &[TestCase] = cases![
     another_user_can_write_outputs,
     a_stop_is_graceful_after_a_daemon_restart,
     exceeding_the_memory_is_reported,
+    #[needs(root)]
     a_jail_can_attach_its_tap,
 ];
 

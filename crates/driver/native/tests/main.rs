@@ -5,7 +5,7 @@
 #[allow(dead_code, reason = "shared with the engine's tests")]
 #[path = "../../../engine/sandbox/tests/directories.rs"]
 mod directories;
-#[allow(unused_macros, reason = "shared with the engine's tests")]
+#[macro_use]
 #[path = "../../../engine/sandbox/tests/harness.rs"]
 mod harness;
 // The daemon is in a higher ring, so it cannot be a dependency.
@@ -35,5 +35,8 @@ fn main() -> std::process::ExitCode {
         snapshot_cases::<NativeFixture>(),
     ]
     .concat();
-    harness::run(&[("conformance", cases.as_slice())], &[])
+    harness::run(&[
+        ("", every_case![group(sandbox), also_as_user]),
+        ("conformance", &cases),
+    ])
 }

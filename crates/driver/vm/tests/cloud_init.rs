@@ -14,7 +14,11 @@ use crate::fixture::{QemuFixture, Rig, in_slot, status, wait_status};
 use crate::specs::{image_spec, run, vm_mut};
 use crate::support::Case;
 
-pub const CASES: &[Case] = cases![a_cloud_image_is_set_up_once_and_follows_edits];
+pub const CASES: &[Case] = cases![
+    #[long]
+    #[needs(root, ssh)]
+    a_cloud_image_is_set_up_once_and_follows_edits,
+];
 
 const IMAGE: &str = "/opt/prism-test/guests/debian.qcow2";
 const SECRET: &str = "only-in-memory-4711";

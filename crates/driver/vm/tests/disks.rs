@@ -24,6 +24,7 @@ pub const CASES: &[Case] = cases![
     a_failed_preparation_removes_its_new_disks,
     a_denied_path_names_the_closed_directory,
     a_live_snapshot_is_restored_after_a_daemon_restart,
+    #[needs(root)]
     a_full_pool_pauses_the_guest_until_space_is_freed,
 ];
 

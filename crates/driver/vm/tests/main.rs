@@ -33,19 +33,17 @@ mod support {
 fn main() -> std::process::ExitCode {
     prism_sandbox::maybe_supervise();
     let conformance = required_cases::<fixture::QemuFixture>();
-    let modules = [
-        ("guests::conformance", conformance.as_slice()),
+    harness::run(&[
+        ("guests", every_case![group(guests), needs(root, qemu)]),
+        ("guests::conformance", &conformance),
+        (
+            "guests::conformance",
+            &[declaration!("connect_reaches_only_an_open_port", long)],
+        ),
         ("guests::disks", disks::CASES),
         ("guests::machines", machines::CASES),
         ("guests::cloud_init", cloud_init::CASES),
         (libvirt::MODULE, libvirt::CASES),
-    ];
-    let libvirt_cases = libvirt::root_only();
-    let mut root_only = vec![
-        "guests::disks::a_full_pool_pauses_the_guest_until_space_is_freed",
-        // Too slow to run twice.
-        "guests::cloud_init::a_cloud_image_is_set_up_once_and_follows_edits",
-    ];
-    root_only.extend(libvirt_cases.iter().map(String::as_str));
-    harness::run(&modules, &root_only)
+        (libvirt::MODULE, libvirt::DECLARATIONS),
+    ])
 }

@@ -6,11 +6,13 @@ use std::process::Command;
 
 use prism_driver_microvm::boot::{BootCache, GuestDevices, GuestKernel};
 use prism_runtime::guest_net::{GATEWAY_MAC, TAP};
-use prism_test_kit::{Requirement, report_skip};
+use prism_test_kit::{Requirement, every_test, report_skip};
 use prism_vm_protocol::machine::{Accelerator, MacAddress, MonitorKind};
 use prism_vmm::probe;
 
 use crate::fixture::Fixture;
+
+every_test!(group(guests), long, needs(namespaces, qemu));
 
 const GUESTS: &str = "/opt/prism-test/guests";
 

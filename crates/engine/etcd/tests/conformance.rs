@@ -5,15 +5,13 @@ use crate::kit;
 
 use std::sync::Arc;
 
-use kit::{Etcd, has_etcd, with_timeout};
+use kit::{Etcd, with_timeout};
 use prism_store::{Batch, KeyRange, Revision, Store, StoreError, Watch};
 use prism_store_kit::conformance::{self, CASES};
+use prism_test_kit::long;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_engine_passes_the_suite() {
-    if !has_etcd() {
-        prism_test_kit::skip!("etcd is not installed");
-    }
     let etcd = Etcd::start(&[]);
     conformance::all(async |name| etcd.open(name).await as Arc<dyn Store>).await;
 }
@@ -30,10 +28,8 @@ async fn follow(mut watch: Watch, to: Revision) -> Result<(), StoreError> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[long]
 async fn the_state_of_every_case_is_visible_to_followers_and_after_reopening() {
-    if !has_etcd() {
-        prism_test_kit::skip!("etcd is not installed");
-    }
     let etcd = Etcd::start(&[]);
     for case in CASES {
         let follower = etcd.open(case.name).await;
@@ -103,9 +99,6 @@ async fn the_state_of_every_case_is_visible_to_followers_and_after_reopening() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_reads_every_revision_as_the_leader_does() {
-    if !has_etcd() {
-        prism_test_kit::skip!("etcd is not installed");
-    }
     let etcd = Etcd::start(&[]);
     let follower = etcd.open("p").await;
     let leader = etcd.open("p").await;

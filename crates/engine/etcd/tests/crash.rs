@@ -6,9 +6,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use kit::{Etcd, has_etcd, lead, wait_until, with_timeout};
+use kit::{Etcd, lead, wait_until, with_timeout};
 use prism_etcd::{EtcdStore, open};
 use prism_store::{Batch, KeyRange, Revision, Store, StoreError};
+use prism_test_kit::long;
 use prism_types::Fence;
 
 const WRITERS: u64 = 24;
@@ -65,10 +66,8 @@ async fn check(store: &EtcdStore) -> Vec<u64> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[long]
 async fn an_etcd_killed_under_load_loses_nothing_acknowledged() {
-    if !has_etcd() {
-        prism_test_kit::skip!("etcd is not installed");
-    }
     let mut etcd = Etcd::start(&[]);
     let store = open(etcd.short_lease_config("p")).await.unwrap();
     let follower = etcd.open("p").await;

@@ -6,9 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kit::{Etcd, has_etcd, lead, with_timeout};
+use kit::{Etcd, lead, with_timeout};
 use prism_etcd::EtcdStore;
 use prism_store::{Batch, Key, KeyRange, Revision, Store};
+use prism_test_kit::every_test;
+
+every_test!(long);
 
 /// A patterned value in which missing or reordered bytes are detectable.
 fn value(seed: usize, size: usize) -> Bytes {
@@ -49,9 +52,6 @@ fn chunk_count(etcd: &Etcd) -> usize {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn large_values_and_batches_commit_normally() {
-    if !has_etcd() {
-        prism_test_kit::skip!("etcd is not installed");
-    }
     let etcd = Etcd::start(&[]);
     let store = etcd.open("p").await;
     let follower = etcd.open("p").await;
@@ -108,9 +108,6 @@ async fn large_values_and_batches_commit_normally() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_interrupted_large_commit_is_atomic() {
-    if !has_etcd() {
-        prism_test_kit::skip!("etcd is not installed");
-    }
     let etcd = Etcd::start(&[]);
     let store = etcd.open("p").await;
     let fence = store.lead().await.unwrap().fence;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use kit::proxy::{
     BLOCKED, DROP_ONE_RESPONSE, DROP_RESPONSES, FAKE_QUOTA_ERROR, HOLD_RESPONSES, OPEN,
 };
-use kit::{Etcd, has_etcd, lead, wait_until, with_timeout};
+use kit::{Etcd, lead, wait_until, with_timeout};
 use prism_etcd::{EtcdStore, open};
 use prism_store::{Batch, KeyRange, Revision, Store, StoreError};
 use prism_types::{Fence, Outcome};
@@ -23,9 +23,6 @@ async fn keys(store: &EtcdStore) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_one_server_leads_and_the_follower_names_it() {
-    if !has_etcd() {
-        prism_test_kit::skip!("etcd is not installed");
-    }
     let etcd = Etcd::start(&[]);
     let first = etcd.open_named("p", "server one").await;
     let second = etcd.open_named("p", "server two").await;
@@ -62,9 +59,6 @@ async fn only_one_server_leads_and_the_follower_names_it() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_partitioned_leader_steps_down_before_its_lease_expires_and_is_fenced() {
-    if !has_etcd() {
-        prism_test_kit::skip!("etcd is not installed");
-    }
     let etcd = Etcd::start(&[]);
     let (proxy, first) = etcd.open_proxied_with_short_lease().await;
     let second = etcd.open("p").await;
@@ -112,9 +106,6 @@ async fn a_partitioned_leader_steps_down_before_its_lease_expires_and_is_fenced(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn deleting_the_leader_key_ends_leadership() {
-    if !has_etcd() {
-        prism_test_kit::skip!("etcd is not installed");
-    }
     let etcd = Etcd::start(&[]);
     let store = etcd.open("p").await;
     let mut leadership = store.lead().await.unwrap();
@@ -134,9 +125,6 @@ async fn deleting_the_leader_key_ends_leadership() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_dropped_leader_is_replaced_when_its_lease_expires() {
-    if !has_etcd() {
-        prism_test_kit::skip!("etcd is not installed");
-    }
     let etcd = Etcd::start(&[]);
     let first = open(etcd.short_lease_config("p")).await.unwrap();
     let mut leadership = first.lead().await.unwrap();
@@ -159,9 +147,6 @@ async fn a_dropped_leader_is_replaced_when_its_lease_expires() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_lost_response_does_not_duplicate_the_commit() {
-    if !has_etcd() {
-        prism_test_kit::skip!("etcd is not installed");
-    }
     let etcd = Etcd::start(&[]);
     let (proxy, store) = etcd.open_proxied().await;
     let fence = store.lead().await.unwrap().fence;
@@ -187,9 +172,6 @@ async fn a_lost_response_does_not_duplicate_the_commit() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_write_applied_despite_a_quota_error_succeeds() {
-    if !has_etcd() {
-        prism_test_kit::skip!("etcd is not installed");
-    }
     let etcd = Etcd::start(&[]);
     let (proxy, store) = etcd.open_proxied().await;
     let fence = store.lead().await.unwrap().fence;
@@ -207,9 +189,6 @@ async fn a_write_applied_despite_a_quota_error_succeeds() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leader_reads_include_commits_that_followers_have_seen() {
-    if !has_etcd() {
-        prism_test_kit::skip!("etcd is not installed");
-    }
     let etcd = Etcd::start(&[]);
     let (proxy, store) = etcd.open_proxied().await;
     let follower = etcd.open("p").await;
@@ -243,9 +222,6 @@ async fn leader_reads_include_commits_that_followers_have_seen() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_unconfirmed_write_reports_an_unknown_outcome() {
-    if !has_etcd() {
-        prism_test_kit::skip!("etcd is not installed");
-    }
     let etcd = Etcd::start(&[]);
     let (proxy, store) = etcd.open_proxied_with_short_lease().await;
     let fence = store.lead().await.unwrap().fence;
@@ -273,9 +249,6 @@ async fn an_unconfirmed_write_reports_an_unknown_outcome() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn racing_servers_get_distinct_fences() {
-    if !has_etcd() {
-        prism_test_kit::skip!("etcd is not installed");
-    }
     let etcd = Etcd::start(&[]);
     let mut racing = Vec::new();
     for n in 0..6 {

@@ -5,18 +5,15 @@ use crate::kit;
 use std::time::Duration;
 
 use kit::proxy::{BLOCKED, OPEN};
-use kit::{Etcd, has_etcd, lead, wait_until, with_timeout};
+use kit::{Etcd, lead, wait_until, with_timeout};
 use prism_etcd::{Config, OpenError, open};
 use prism_store::{Batch, KeyRange, Revision, Store, StoreError};
 use prism_store_kit::etcd::free_ports;
-use prism_test_kit::assert_contains;
+use prism_test_kit::{assert_contains, long};
 use prism_types::Outcome;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_full_etcd_rejects_writes_with_advice_until_space_is_freed() {
-    if !has_etcd() {
-        prism_test_kit::skip!("etcd is not installed");
-    }
     let etcd = Etcd::start(&["--quota-backend-bytes", "16777216"]);
     let store = etcd.open("p").await;
     let fence = store.lead().await.unwrap().fence;
@@ -67,9 +64,6 @@ async fn a_full_etcd_rejects_writes_with_advice_until_space_is_freed() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_request_size_error_names_the_etcd_flag() {
-    if !has_etcd() {
-        prism_test_kit::skip!("etcd is not installed");
-    }
     let etcd = Etcd::start(&["--max-request-bytes", "100000"]);
     let store = etcd.open("p").await;
     let fence = store.lead().await.unwrap().fence;
@@ -91,9 +85,6 @@ async fn a_request_size_error_names_the_etcd_flag() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_loses_only_history_after_external_compaction() {
-    if !has_etcd() {
-        prism_test_kit::skip!("etcd is not installed");
-    }
     let etcd = Etcd::start(&[]);
     let (proxy, follower) = etcd.open_proxied().await;
     let store = etcd.open("p").await;
@@ -162,9 +153,6 @@ async fn a_follower_loses_only_history_after_external_compaction() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_leader_compacts_etcd() {
-    if !has_etcd() {
-        prism_test_kit::skip!("etcd is not installed");
-    }
     let etcd = Etcd::start(&[]);
     let mut config = etcd.config("p");
     config.compact_every = Some(Duration::from_millis(100));
@@ -198,10 +186,8 @@ async fn the_leader_compacts_etcd() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[long]
 async fn the_client_fails_over_from_dead_members() {
-    if !has_etcd() {
-        prism_test_kit::skip!("etcd is not installed");
-    }
     let mut members = Etcd::three();
     let [dead] = free_ports();
     let mut config = members[0].config("p");
@@ -274,9 +260,6 @@ async fn open_reports_unreachable_endpoints_and_invalid_settings() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn foreign_data_is_rejected_and_deleted_state_stops_the_store() {
-    if !has_etcd() {
-        prism_test_kit::skip!("etcd is not installed");
-    }
     let etcd = Etcd::start(&[]);
     etcd.ctl(&["put", "/p/keys/a", "plain text"]);
     let error = open(etcd.config("p")).await.unwrap_err();
@@ -312,10 +295,8 @@ async fn foreign_data_is_rejected_and_deleted_state_stops_the_store() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[long]
 async fn health_reports_the_version_known_bugs_and_outages() {
-    if !has_etcd() {
-        prism_test_kit::skip!("etcd is not installed");
-    }
     let mut etcd = Etcd::start(&[]);
     let store = etcd.open("p").await;
     wait_until("it has been looked at", async || store.health().reachable).await;

@@ -11,3 +11,7 @@ mod leaders;
 mod limits;
 mod secure;
 mod unit;
+
+use prism_test_kit::every_test;
+
+every_test!(group(etcd), needs(etcd));

@@ -4,11 +4,11 @@ use crate::kit;
 
 use std::path::Path;
 
-use kit::{Etcd, SHORT_LEASE, has_etcd, lead, wait_until};
+use kit::{Etcd, SHORT_LEASE, lead, wait_until};
 use prism_etcd::{Config, Login, OpenError, Tls, open};
 use prism_store::{Batch, Revision, Store, StoreError};
 use prism_store_kit::etcd::Certificates;
-use prism_test_kit::assert_contains;
+use prism_test_kit::{assert_contains, long};
 
 fn tls(files: &Certificates) -> Tls {
     Tls {
@@ -25,9 +25,6 @@ async fn open_error(mut config: Config) -> String {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn mutual_tls_authenticates_both_sides() {
-    if !has_etcd() {
-        prism_test_kit::skip!("etcd is not installed");
-    }
     let files = Certificates::new();
     let etcd = Etcd(files.etcd());
     let mut config = etcd.config("p");
@@ -89,10 +86,8 @@ fn login(etcd: &Etcd, prefix: &str, password: &str) -> Config {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[long]
 async fn a_user_is_limited_to_its_prefix_and_its_token_is_renewed() {
-    if !has_etcd() {
-        prism_test_kit::skip!("etcd is not installed");
-    }
     let mut etcd = Etcd::start(&[]);
     etcd.enable_auth("/p/");
     let store = open(login(&etcd, "p", "right")).await.unwrap();

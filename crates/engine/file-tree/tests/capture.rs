@@ -7,6 +7,7 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use prism_file_tree::{Capture, CaptureMode, OwnerMap, export_tar, import_tar};
+use prism_test_kit::needs;
 
 use crate::support::{Fixture, Mapping, settle};
 
@@ -70,9 +71,7 @@ fn only_files_that_the_consumer_lacks_are_spooled() {
 #[test]
 fn a_write_to_a_dirty_mapped_page_is_captured() {
     let fixture = Fixture::new("echo 0 >f");
-    let Some(mut mapping) = Mapping::new(fixture.path("from/f")) else {
-        prism_test_kit::skip!("needs python3");
-    };
+    let mut mapping = Mapping::new(fixture.path("from/f"));
     mapping.store(b'1');
     settle();
     let mut capture = begin(&fixture, CaptureMode::Changes);
@@ -121,6 +120,7 @@ fn catching_up_frees_the_copies_of_deleted_files() {
 }
 
 #[test]
+#[needs(namespaces)]
 fn a_full_spool_fails_and_is_removed() {
     let fixture = Fixture::new("echo x >f; mkdir ../small");
     // 1 MiB more than the spool leaves free.
@@ -132,10 +132,7 @@ fn a_full_spool_fails_and_is_removed() {
         .stdout(Stdio::piped())
         .spawn()
         .unwrap();
-    if holder.stdout.take().unwrap().read_exact(&mut [0]).is_err() {
-        holder.wait().unwrap();
-        prism_test_kit::skip!("needs user namespaces");
-    }
+    holder.stdout.take().unwrap().read_exact(&mut [0]).unwrap();
     let spool = PathBuf::from(format!("/proc/{}/cwd/small/spool", holder.id()));
     let mut capture = Capture::begin(fixture.tree("from"), &spool, CaptureMode::Full).unwrap();
     fixture.sh("head -c 2M /dev/urandom >f");

@@ -122,7 +122,7 @@ pub fn file(path: &str) -> Entry {
 pub struct Mapping(Child);
 
 impl Mapping {
-    pub fn new(path: PathBuf) -> Option<Self> {
+    pub fn new(path: PathBuf) -> Self {
         let script = "import mmap, os, sys\nm = mmap.mmap(os.open(sys.argv[1], os.O_RDWR), 0)\nwhile b := os.read(0, 1): m[0] = b[0]; os.write(1, b)";
         Command::new("python3")
             .args(["-c", script])
@@ -130,8 +130,8 @@ impl Mapping {
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()
-            .ok()
             .map(Self)
+            .unwrap()
     }
 
     pub fn store(&mut self, byte: u8) {

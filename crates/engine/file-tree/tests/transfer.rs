@@ -56,9 +56,7 @@ fn only_changed_blocks_are_sent_even_if_the_mtime_is_kept() {
 #[test]
 fn a_write_to_a_dirty_mapped_page_is_sent() {
     let fixture = Fixture::new("echo 0 >f");
-    let Some(mut mapping) = Mapping::new(fixture.path("from/f")) else {
-        prism_test_kit::skip!("needs python3");
-    };
+    let mut mapping = Mapping::new(fixture.path("from/f"));
     mapping.store(b'1');
     settle();
     transfer(&fixture, 1, &mut |_| mapping.store(b'2')).unwrap();

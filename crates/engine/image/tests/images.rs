@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 
 use kit::{Layout, Tar, TestLayer, docker_save, gzip, named, names, zstd};
 use prism_image::{ImageStore, LoadedImage};
+use prism_test_kit::needs;
 
 fn base_layer() -> Vec<u8> {
     Tar::new()
@@ -164,6 +165,7 @@ fn every_format_gives_the_same_layers() {
 
 /// Checks the unpacked layers against a real overlay mount.
 #[test]
+#[needs(namespaces)]
 fn a_mounted_overlay_honours_the_whiteouts() {
     let dir = kit::scratch();
     let layers = [
@@ -199,9 +201,6 @@ fn a_mounted_overlay_honours_the_whiteouts() {
             .output()
             .unwrap();
         let stderr = String::from_utf8_lossy(&output.stderr);
-        if !root && stderr.contains("unshare") {
-            prism_test_kit::skip!("user namespaces are not available here: {stderr}");
-        }
         let stdout = String::from_utf8(output.stdout).unwrap();
         let lines: Vec<&str> = stdout.lines().collect();
         assert!(output.status.success(), "{flags}: {stderr}");

@@ -12,3 +12,7 @@ mod images_implied;
 mod settings;
 mod sizes;
 mod snapshots;
+
+use prism_test_kit::every_test;
+
+every_test!(group(sandbox), also_as_user);

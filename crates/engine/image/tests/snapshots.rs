@@ -18,6 +18,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use kit::{Tar, gzip, zstd};
 use prism_image::Limits;
 use prism_image::snapshot::{SnapshotError, restore, snapshot};
+use prism_test_kit::long;
 use rustix::fs::{CWD, FileType, Mode, XattrFlags};
 
 const UID_BASE: u32 = 2_000_000;
@@ -193,6 +194,7 @@ fn walk(
 }
 
 #[test]
+#[long]
 fn random_trees_round_trip() {
     let (mut entries, mut holes) = (0, 0);
     for seed in 0..20 {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use prism_raft::{Config, RaftStore, open};
 use prism_store::{Batch, KeyRange, Store};
 use prism_store_kit::conformance::{self, CASES, WINDOW};
+use prism_test_kit::long;
 
 async fn open_at(dir: &Path) -> Arc<RaftStore> {
     let config = Config {
@@ -22,6 +23,7 @@ async fn the_engine_passes_the_suite() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[long]
 async fn state_survives_reopening_after_every_case() {
     for case in CASES {
         let dir = tempfile::tempdir().unwrap();

@@ -4,6 +4,7 @@ use std::os::unix::net::UnixStream;
 use std::thread;
 
 use prism_repository::{Error, NoFreeze, Progress, Repository, Storage, serve, unlock};
+use prism_test_kit::needs;
 
 use crate::fixture::{Fixture, Hooks, KEY, PASSPHRASE};
 
@@ -32,12 +33,13 @@ fn a_restore_keeps_contents_owners_modes_and_links() {
 }
 
 #[test]
+#[needs(restic)]
 fn stock_restic_checks_and_restores() {
     let fixture = varied_volume();
     fixture.backup();
-    if fixture.restic("check --read-data") && fixture.restic("restore latest --target stock") {
-        fixture.assert_same("stock/volume", "volume");
-    }
+    fixture.restic("check --read-data");
+    fixture.restic("restore latest --target stock");
+    fixture.assert_same("stock/volume", "volume");
 }
 
 #[test]
@@ -49,6 +51,7 @@ fn an_empty_volume_is_listed_with_its_labels() {
 }
 
 #[test]
+#[needs(restic)]
 fn holes_stay_holes() {
     let fixture = Fixture::new(
         "truncate -s 512K hole; echo head >disk; truncate -s 134217720 disk
@@ -56,9 +59,8 @@ fn holes_stay_holes() {
     );
     fixture.restore(&fixture.backup()).unwrap();
     fixture.run("diff -r volume restored; [ $(du -sk restored | cut -f1) -lt 100 ]");
-    if fixture.restic("restore latest --sparse --target stock") {
-        fixture.run("diff -r volume stock/volume; [ $(du -sk stock | cut -f1) -lt 8000 ]");
-    }
+    fixture.restic("restore latest --sparse --target stock");
+    fixture.run("diff -r volume stock/volume; [ $(du -sk stock | cut -f1) -lt 8000 ]");
 }
 
 #[test]
@@ -173,6 +175,7 @@ fn a_full_disk_during_the_capture_is_reported_as_no_space() {
 }
 
 #[test]
+#[needs(restic)]
 fn stock_restic_opens_a_new_repository() {
     let fixture = Fixture::new("");
     fixture.run("rm -r repo");

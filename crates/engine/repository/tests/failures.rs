@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 use std::time::Instant;
 
 use prism_repository::{Error, Freezer, NoFreeze, Repository, Storage, unlock};
-use prism_test_kit::skip;
+use prism_test_kit::needs;
 use rustix::thread::{CapabilitySet, capabilities, set_capabilities};
 
 use crate::fixture::{Fixture, KEY, PASSPHRASE};
@@ -119,6 +119,7 @@ fn a_corrupt_snapshot_does_not_hide_the_others() {
 }
 
 #[test]
+#[needs(namespaces)]
 fn a_full_target_fails_the_backup_and_stays_restorable() {
     let mut fixture = Fixture::new(RANDOM_FILE);
     let script =
@@ -130,10 +131,7 @@ fn a_full_target_fails_the_backup_and_stays_restorable() {
         .stdout(Stdio::piped())
         .spawn()
         .unwrap();
-    if holder.stdout.take().unwrap().read_exact(&mut [0]).is_err() {
-        holder.wait().unwrap();
-        skip!("needs user namespaces");
-    }
+    holder.stdout.take().unwrap().read_exact(&mut [0]).unwrap();
     let small = format!("/proc/{}/cwd/small", holder.id());
     fixture.repository =
         Repository::open(Storage::directory(small.as_ref()).child("repo"), &KEY).unwrap();

@@ -11,7 +11,6 @@ use prism_repository::{
     Freezer, Labels, MasterKey, NoFreeze, Progress, Repository, Result, Snapshot, Source, Storage,
     unlock,
 };
-use prism_test_kit::{Requirement, report_skip};
 use tempfile::TempDir;
 
 pub const PASSPHRASE: &str = "correct horse";
@@ -68,17 +67,9 @@ impl Fixture {
         shell(self.dir.path(), script);
     }
 
-    /// Returns false if restic is not installed.
-    pub fn restic(&self, arguments: &str) -> bool {
-        if !Path::new(RESTIC).exists() {
-            report_skip(
-                Requirement::Required,
-                "needs restic; run scripts/setup-test-host",
-            );
-            return false;
-        }
+    /// Runs stock restic on the repository.
+    pub fn restic(&self, arguments: &str) {
         self.run(&format!("restic {arguments}"));
-        true
     }
 
     pub fn source(&self, name: &str) -> Source {

@@ -1,10 +1,12 @@
 //! Forgetting, pruning and locks.
 
 use prism_repository::{Error, NoFreeze, Progress};
+use prism_test_kit::needs;
 
 use crate::fixture::{Fixture, Hooks};
 
 #[test]
+#[needs(restic)]
 fn pruning_frees_only_forgotten_data() {
     let fixture = Fixture::new("head -c 1M /dev/urandom >old; echo kept >kept");
     let old = fixture.backup();
@@ -17,6 +19,7 @@ fn pruning_frees_only_forgotten_data() {
 }
 
 #[test]
+#[needs(restic)]
 fn a_repository_that_stock_restic_pruned_is_restorable() {
     let fixture = Fixture::new("echo old >old; echo kept >kept");
     fixture.backup();
@@ -53,6 +56,7 @@ fn a_file_that_looks_like_a_tree_survives_pruning() {
 }
 
 #[test]
+#[needs(restic)]
 fn nobody_prunes_during_a_backup() {
     let fixture = Fixture::new("echo text >file");
     let prune = || {
@@ -72,6 +76,7 @@ fn a_backup_that_lost_its_lock_leaves_no_snapshot() {
 }
 
 #[test]
+#[needs(restic)]
 fn the_lock_of_a_killed_restic_is_removed() {
     let fixture = Fixture::new("");
     fixture.restic("backup --stdin-from-command -- sh -c 'kill -9 $PPID' || ls repo/locks/*");

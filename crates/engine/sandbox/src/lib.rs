@@ -62,3 +62,6 @@ pub use supervisor::{
     supervised_directories, supervisor_main, take_survivors,
 };
 pub use template::{host_dirs, populate_skeleton as write_host_skeleton};
+
+#[cfg(test)]
+prism_test_kit::every_test!(group(sandbox), also_as_user);

@@ -456,8 +456,10 @@ pub const CASES: &[support::Case] = cases![
     every_probe_fails_to_escape_from_a_task,
     every_probe_fails_to_escape_from_a_program_in_a_sandbox,
     every_probe_fails_to_escape_from_a_container,
+    #[long]
     every_probe_fails_to_escape_from_a_containers_exec,
     the_probe_table_matches_security_md,
+    #[long]
     every_probe_succeeds_outside_a_sandbox,
     a_descriptor_as_working_directory_cannot_escape,
     no_probe_reaches_the_init_of_a_reused_sandbox,

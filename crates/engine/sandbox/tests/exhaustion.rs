@@ -254,9 +254,6 @@ fn memory() {
 
 /// Files in memory count as the run's memory.
 fn memory_by_files() {
-    if !is_root() {
-        prism_test_kit::skip_optional!("needs root");
-    }
     let fixture = Fixture::new();
     let mut launch =
         fixture.offender("f = open('/work/f', 'wb')\nwhile True: f.write(b'x' * (1 << 20))");
@@ -525,38 +522,27 @@ fn case_counts_match_security_md() {
     );
 }
 
-pub const CASES: &[support::Case] = &[
-    ("fork_bomb", fork_bomb),
-    ("doubling_fork_bomb", doubling_fork_bomb),
-    ("threads", threads),
-    ("zombies", zombies),
-    ("orphans", orphans),
-    ("memory", memory),
-    ("memory_by_files", memory_by_files),
-    ("memory_of_the_kernel", memory_of_the_kernel),
-    ("descriptors", descriptors),
-    ("space_in_memory", space_in_memory),
-    ("files_in_memory", files_in_memory),
-    ("space_on_disk", space_on_disk),
-    ("one_large_file_on_disk", one_large_file_on_disk),
-    ("deleted_files_on_disk", deleted_files_on_disk),
-    ("files_on_disk", files_on_disk),
-    (
-        "deeply_nested_directories_on_disk",
-        deeply_nested_directories_on_disk,
-    ),
-    (
-        "a_hundred_thousand_small_files",
-        a_hundred_thousand_small_files,
-    ),
-    (
-        "a_sandbox_that_fills_its_disk",
-        a_sandbox_that_fills_its_disk,
-    ),
-    ("a_flood_of_output", a_flood_of_output),
-    ("processors", processors),
-    (
-        "case_counts_match_security_md",
-        case_counts_match_security_md,
-    ),
+pub const CASES: &[support::Case] = cases![
+    fork_bomb,
+    doubling_fork_bomb,
+    threads,
+    zombies,
+    orphans,
+    memory,
+    #[needs(root)]
+    memory_by_files,
+    memory_of_the_kernel,
+    descriptors,
+    space_in_memory,
+    files_in_memory,
+    space_on_disk,
+    one_large_file_on_disk,
+    deleted_files_on_disk,
+    files_on_disk,
+    deeply_nested_directories_on_disk,
+    a_hundred_thousand_small_files,
+    a_sandbox_that_fills_its_disk,
+    a_flood_of_output,
+    processors,
+    case_counts_match_security_md,
 ];

@@ -86,6 +86,7 @@ pub const CASES: &[crate::support::Case] = cases![
     kernel_file_systems_and_devices_are_refused,
     a_socket_is_refused,
     a_flipping_directory_never_leads_outside,
+    #[needs(root)]
     files_in_a_user_namespace_belong_to_its_users,
 ];
 
@@ -385,9 +386,6 @@ fn a_flipping_directory_never_leads_outside() {
 
 /// Uses a file system mounted in a user namespace in which the host's root is unmapped.
 fn files_in_a_user_namespace_belong_to_its_users() {
-    if !rustix::process::geteuid().is_root() {
-        prism_test_kit::skip_optional!("needs root");
-    }
     let mut child = std::process::Command::new("unshare")
         .args(["-U", "-m", "cat"])
         .stdin(std::process::Stdio::piped())

@@ -1,5 +1,7 @@
 //! A sequential test harness that understands libtest's `--list`, `--exact` and name filters.
 
+#![allow(unused_macros, reason = "several crates share this file")]
+
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::CommandExt;
 use std::process::{Command, ExitCode};
@@ -11,13 +13,36 @@ use crate::support::{Case, is_root};
 /// A user that owns nothing on any host.
 const NOBODY: u32 = 65_534;
 
-/// Lists test functions under their own names.
+/// Separates a test's name from what it declares. See `prism-test-macros`.
+const DECLARES: &str = "__declares__";
+
+/// Lists test functions under their own names. Each may have the attributes `long`, `quick` and `needs` of `prism-test-kit`.
 macro_rules! cases {
-    ($($test:ident),* $(,)?) => { &[$((stringify!($test), $test)),*] };
+    ($($(#[$($declared:tt)+])* $first:ident $(:: $last:ident)?),* $(,)?) => {
+        &cases!(@list $([$([$($declared)+])*] ($first $($last)?) ($first $(:: $last)?))*)
+    };
+    (@list $([$([$($declared:tt)+])*] $path:tt ($test:expr))*) => {
+        [$($(declaration!(cases!(@name $path), $($declared)+),)* (cases!(@name $path), $test as fn()),)*]
+    };
+    (@name ($name:ident)) => { stringify!($name) };
+    (@name ($module:ident $name:ident)) => { stringify!($name) };
+}
+
+/// The entry that declares something for the test with this name, or for all tests of the module if the name is empty.
+macro_rules! declaration {
+    ($test:expr, $kind:ident $(($($word:ident),+))?) => {
+        (concat!($test, "__declares__", stringify!($kind) $($(, "__", stringify!($word))+)?), (|| {}) as fn())
+    };
+}
+
+/// The counterpart of `every_test!`.
+macro_rules! every_case {
+    ($($kind:ident $(($($word:ident),+))?),+) => { &[$(declaration!("", $kind $(($($word),+))?)),+] };
 }
 
 /// Runs the selected tests. As root, repeats them as an ordinary user unless `PRISM_TEST_ROOT_ONLY` is set.
-pub fn run(modules: &[(&str, &[Case])], root_only: &[&str]) -> ExitCode {
+/// An empty module name stands for the whole program.
+pub fn run(modules: &[(&str, &[Case])]) -> ExitCode {
     let args: Vec<String> = std::env::args().skip(1).collect();
     let has_flag = |flag: &str| args.iter().any(|arg| arg == flag);
     let filters: Vec<&String> = args.iter().filter(|a| !a.starts_with('-')).collect();
@@ -28,15 +53,18 @@ pub fn run(modules: &[(&str, &[Case])], root_only: &[&str]) -> ExitCode {
     let account = if is_root() { "root" } else { "user" };
     let mut failed = Vec::new();
     for (module, cases) in modules {
-        for (name, test) in *cases {
-            let name = format!("{module}::{name}");
-            if !is_selected(&name) {
+        for (case, test) in *cases {
+            let name = match *module {
+                "" => (*case).to_owned(),
+                module => format!("{module}::{case}"),
+            };
+            if !is_selected(&name) || name.contains(DECLARES) && !has_flag("--list") {
                 continue;
             }
             set_test_name(&name);
             if has_flag("--list") {
                 println!("{name}: test");
-            } else if is_root() || !root_only.contains(&name.as_str()) {
+            } else if is_root() || !needs_root(case, cases) {
                 let passed = std::panic::catch_unwind(test).is_ok();
                 let verdict = if passed { "ok" } else { "FAILED" };
                 println!("test {name} ({account}) ... {verdict}");
@@ -53,6 +81,13 @@ pub fn run(modules: &[(&str, &[Case])], root_only: &[&str]) -> ExitCode {
     }
     println!("failed as {account}: {failed:?}");
     ExitCode::FAILURE
+}
+
+/// Whether the test itself declares `needs(root)`.
+fn needs_root(test: &str, cases: &[Case]) -> bool {
+    let prefix = format!("{test}{DECLARES}needs");
+    let mut declared = cases.iter().filter_map(|case| case.0.strip_prefix(&prefix));
+    declared.any(|tools| tools.split("__").any(|tool| tool == "root"))
 }
 
 /// Reruns the tests as an unprivileged user, from a copy of this binary that the user can execute.

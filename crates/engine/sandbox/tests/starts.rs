@@ -41,9 +41,6 @@ fn an_idle_init_is_small_and_inaccessible() {
 /// An unsandboxed program's tmpfs files outlive it and stay charged to its cgroup, so the next run
 /// must get a different cgroup.
 fn leftover_memory_is_not_charged_to_the_next_run() {
-    if !is_root() {
-        prism_test_kit::skip_optional!("needs root");
-    }
     let node = Node::new();
     let leftover_file = format!("/dev/shm/prism-left-{}", std::process::id());
     let mut launch = node.task(
@@ -138,9 +135,6 @@ fn is_alive(pid: u32) -> bool {
 /// A run continues and reports its exit after its spawner dies. Requests that the spawner had not
 /// started are reported as start failures.
 fn killing_spawners_fails_only_pending_launches() {
-    if !is_root() {
-        prism_test_kit::skip_optional!("needs root");
-    }
     let node = Node::new();
     node.run(node.task("first", Sandboxed, "true"));
     let supervisor = node.supervisor();
@@ -245,9 +239,6 @@ fn a_killed_launcher_is_reported_and_active_runs_survive() {
 /// An unmount restores the host's earlier fingerprint, but the template from that time is still
 /// stale and may have been removed.
 fn spawners_with_a_stale_template_are_not_used() {
-    if !is_root() {
-        prism_test_kit::skip_optional!("needs root");
-    }
     let node = Node::new();
     let mut count = 0;
     let mut run_script = |script: &str| {
@@ -279,9 +270,6 @@ fn spawners_with_a_stale_template_are_not_used() {
 
 /// A spawner's memory and descriptor count do not grow over many requests.
 fn spawners_do_not_leak() {
-    if !is_root() {
-        prism_test_kit::skip_optional!("needs root");
-    }
     let node = Node::new();
     let round = |from: u32, count: u32| {
         let mut batch: Vec<Launch> = (from..from + count)
@@ -467,12 +455,17 @@ pub const CASES: &[support::Case] = cases![
     a_copied_data_directory_is_rejected_while_runs_are_active,
     supervisor_descriptors_do_not_count_against_a_new_run,
     an_idle_init_is_small_and_inaccessible,
+    #[needs(root)]
     leftover_memory_is_not_charged_to_the_next_run,
     vfork_and_fork_start_unsandboxed_programs_identically,
+    #[needs(root)]
     killing_spawners_fails_only_pending_launches,
+    #[needs(root)]
     spawners_with_a_stale_template_are_not_used,
     an_unsandboxed_program_keeps_the_original_user_namespace,
     a_killed_launcher_is_reported_and_active_runs_survive,
+    #[long]
+    #[needs(root)]
     spawners_do_not_leak,
     spawned_and_forked_sandboxes_are_identical,
     a_duplicate_launch_replays_the_latest_event,

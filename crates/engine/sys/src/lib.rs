@@ -85,3 +85,6 @@ fn c_path(path: &std::path::Path) -> io::Result<std::ffi::CString> {
     use std::os::unix::ffi::OsStrExt;
     std::ffi::CString::new(path.as_os_str().as_bytes()).map_err(io::Error::from)
 }
+
+#[cfg(test)]
+prism_test_kit::every_test!(group(sandbox), also_as_user);

@@ -4,6 +4,7 @@ use std::sync::atomic::Ordering;
 
 use prism_agents::BlobRef;
 use prism_protocol::HostCall;
+use prism_test_kit::long;
 use prism_types::{Reason, Rejection};
 
 use crate::fixture::{TestRun, response};
@@ -68,6 +69,7 @@ async fn writing_steps_run_one_at_a_time_across_a_daemon_restart() {
 }
 
 #[tokio::test]
+#[long]
 async fn a_save_inside_a_writing_step_is_refused() {
     let run = TestRun::start(None).await;
     run.begin("a", Some(true)).await;

@@ -7,6 +7,7 @@ use prism_cluster::bootstrap::{
     BootstrapState, BootstrapStatus, BootstrapStep, JoinedServer, PollRound, WaitingServer, decide,
 };
 use prism_pki::ClusterId;
+use prism_test_kit::long;
 use prism_types::{Id, NodeId};
 
 type Decide = fn(&WaitingServer, &BootstrapState, &PollRound, bool) -> BootstrapStep;
@@ -403,6 +404,7 @@ fn run(seed: u64, decide: Decide, loses_state: bool) -> Result<bool, String> {
 }
 
 #[test]
+#[long]
 fn ten_thousand_races_terminate_with_at_most_one_cluster() {
     let mut founded = 0;
     for seed in 0..10_000 {
@@ -422,6 +424,7 @@ fn detects(bug: Decide, loses_state: bool) -> bool {
 }
 
 #[test]
+#[long]
 fn injected_bugs_are_detected() {
     let skips_promises: Decide =
         |me, persisted, round, stalled| match decide(me, persisted, round, stalled) {

@@ -13,6 +13,7 @@ use prism_control::Control;
 use prism_protocol::{Hello, Readings, TaskPhase, ToControl, ToWorker, WorkerEnd, pair};
 use prism_spec::WireKind;
 use prism_state::{Command, JobCommand, State, Submission};
+use prism_test_kit::long;
 use prism_types::{JobId, NodeState, Resources, TaskRef, TimeMs};
 use tokio::sync::mpsc::Sender;
 
@@ -42,6 +43,7 @@ fn state(state: &State) -> (NodeState, TimeMs) {
 /// While the leader's disk or machine stalls, heartbeats queue behind an unanswered report. The
 /// runtime has one thread, so the leader resumes before they are read.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[long]
 async fn a_stalled_leader_does_not_mark_nodes_lost() {
     let c = cluster().await;
     let worker = session(&c.control, hello(7)).await;

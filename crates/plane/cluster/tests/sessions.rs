@@ -8,6 +8,7 @@ use kit::{SERVER, cluster, hello, node, until};
 use prism_cluster::{MemberError, dial_streams, renew};
 use prism_pki::Lifetime;
 use prism_state::{ClusterCommand, Command, DenyTarget};
+use prism_test_kit::long;
 use prism_tunnel::BulkLink;
 use prism_types::{NodeState, Reason};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -40,6 +41,7 @@ async fn a_joined_worker_registers_with_its_tokens_labels() {
 /// The lease expires while the connection stays open, for example because the leader's disk was
 /// full or the node's loop was stuck.
 #[tokio::test]
+#[long]
 async fn an_offline_node_must_open_a_new_session() {
     let c = cluster().await;
     let me = c.member(7).await;

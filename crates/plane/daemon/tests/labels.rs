@@ -11,6 +11,7 @@ use prism_control::Control;
 use prism_protocol::{Hello, NodeRpc, Readings, ToControl, WorkerEnd, pair};
 use prism_raft::{Config, RaftStore, open};
 use prism_store::Store;
+use prism_test_kit::long;
 use prism_transport::relay_control;
 use prism_types::{Labels, NodeId};
 use tokio::io::AsyncWriteExt;
@@ -196,6 +197,7 @@ fn leader(servers: &[Server]) -> Option<u64> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[long]
 async fn labels_converge_within_5_s_after_a_thousand_changes_under_partitions() {
     let dir = tempfile::tempdir().unwrap();
     let net = Arc::new(Net::default());

@@ -13,6 +13,7 @@ use prism_runtime_kit::{NoFiles, Script};
 use prism_spec::WireKind;
 use prism_state::{Command, JobCommand, State, Submission, TaskResult};
 use prism_store_kit::FakeStore;
+use prism_test_kit::long;
 use prism_transport::{handshake_with_control, relay_control, relay_negotiated};
 use prism_types::{
     Bytes, ExitStatus, JobId, MilliCpu, Millis, NodeId, Resources, RunId, RunReport, StopCause,
@@ -355,6 +356,7 @@ async fn check_resume_with_differences(fixture: &mut Fixture, mut session: Sessi
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[long]
 async fn an_unchanged_resume_costs_the_same_for_any_number_of_runs() {
     let mut costs = Vec::new();
     for runs in [10, 1_000, 10_000] {

@@ -11,6 +11,7 @@ use std::collections::BTreeSet;
 use harness::{HttpResponse, Request, Server, server};
 use prism_api::{Access, Method, Op, ROUTES, Role, Route, RouteScope};
 use prism_state::{AccessCommand, Command};
+use prism_test_kit::long;
 use prism_types::{Millis, Noun, Scope, Verb};
 use serde_json::{Value, json};
 
@@ -507,6 +508,7 @@ async fn submitting_to_a_forbidden_namespace_fails_like_a_missing_one() {
 }
 
 #[tokio::test]
+#[long]
 async fn a_token_for_one_noun_and_verb_allows_exactly_their_routes() {
     let w = fixture().await;
     for noun in Noun::ALL {

@@ -17,6 +17,7 @@ use prism_pki::{
 };
 use prism_state::{AccessCommand, ClusterCommand, Command, DenyTarget};
 use prism_store_kit::FakeStore;
+use prism_test_kit::long;
 use prism_types::{Id, Millis, NodeId, Scope, TimeMs, TokenId};
 use rustls::ServerConfig;
 use rustls::pki_types::ServerName;
@@ -482,6 +483,7 @@ fn rss_kib() -> u64 {
 }
 
 #[tokio::test]
+#[long]
 async fn invalid_handshakes_are_rejected_and_counted() {
     let s = tls_server(config()).await;
     let huge = |length: u32, body: usize| {

@@ -4,7 +4,10 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use prism_gossip::mdns::{announce, find};
+use prism_test_kit::{every_test, needs};
 use prism_types::Id;
+
+every_test!(group(networks));
 
 /// Set for the process inside the namespace.
 const INSIDE: &str = "PRISM_TEST_MDNS_INSIDE";
@@ -23,20 +26,10 @@ ip route add 224.0.0.0/4 dev mdns0
 exec \"$0\" --exact mdns::servers_of_a_local_network_are_found --nocapture";
 
 #[test]
+#[needs(root, iproute2)]
 fn servers_of_a_local_network_are_found() {
     if std::env::var_os(INSIDE).is_some() {
         return run_in_namespace();
-    }
-    let probe = Command::new("unshare")
-        .args(["--net", "ip", "link", "set", "lo", "up"])
-        .output();
-    let why = match probe {
-        Ok(output) if output.status.success() => None,
-        Ok(output) => Some(String::from_utf8_lossy(&output.stderr).into_owned()),
-        Err(why) => Some(format!("unshare (util-linux) cannot be run: {why}")),
-    };
-    if let Some(why) = why {
-        prism_test_kit::skip!("cannot create a network namespace: {why}");
     }
     let test_binary = std::env::current_exe().unwrap();
     let output = Command::new("unshare")

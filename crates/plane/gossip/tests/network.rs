@@ -7,6 +7,7 @@ use std::time::Duration;
 use kit::{PERIOD, World, address, id, tags};
 use prism_gossip::protocol::{Event, Timing};
 use prism_gossip::{DropReason, KeyRing, MemberState};
+use prism_test_kit::long;
 
 /// Maximum number of periods to detect a failure: up to two probe rounds, then the suspicion
 /// timeout, then dissemination.
@@ -15,6 +16,7 @@ fn detection_periods(nodes: u32) -> u32 {
 }
 
 #[test]
+#[long]
 fn membership_converges_on_a_lossy_network() {
     for (nodes, seeds) in [(3, 20), (5, 10), (12, 4), (50, 1)] {
         for seed in 0..seeds {
@@ -33,6 +35,7 @@ fn membership_converges_on_a_lossy_network() {
 }
 
 #[test]
+#[long]
 fn ten_percent_loss_causes_no_false_failures() {
     for (nodes, seeds, periods) in [(2, 6, 300), (3, 10, 300), (5, 6, 300), (12, 2, 150)] {
         for seed in 0..seeds {
@@ -124,6 +127,7 @@ fn a_dead_member_is_seen_down_in_time() {
 }
 
 #[test]
+#[long]
 fn a_restarted_member_is_alive_again_even_with_its_clock_set_back() {
     for seed in 0..20 {
         for (clock_set_back, new_address) in
@@ -242,6 +246,7 @@ fn a_one_way_link_failure_marks_no_node_down() {
 }
 
 #[test]
+#[long]
 fn a_resumed_node_marks_no_peer_down() {
     for seed in 0..20 {
         for pause in [3, 10, 60] {
@@ -294,6 +299,7 @@ fn a_resumed_node_suspects_no_peer() {
 }
 
 #[test]
+#[long]
 fn a_cpu_starved_node_marks_no_peer_down() {
     for seed in 0..10 {
         let mut world = World::joined(5, seed);

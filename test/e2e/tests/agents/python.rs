@@ -1,6 +1,7 @@
 //! Tests the Python SDK, its adapters and `examples/agents`, in a network namespace without a route out.
 
 use prism_e2e::TestEnv;
+use prism_test_kit::{long, needs};
 
 use crate::attachments::{AS_ROOT, on_machine_as};
 
@@ -18,16 +19,19 @@ fn run(case: &str) {
 }
 
 #[test]
+#[needs(tun)]
 fn the_research_example_finishes_after_a_kill() {
     run("research");
 }
 
 #[test]
+#[needs(tun)]
 fn the_approval_example_waits_without_a_process() {
     run("approval");
 }
 
 #[test]
+#[needs(tun)]
 fn the_orchestrator_example_collects_three_results() {
     run("orchestrator");
 }
@@ -73,21 +77,28 @@ fn an_external_agent_recovers_with_a_token() {
 }
 
 #[test]
+#[long]
+#[needs(root, frameworks, tun)]
 fn langgraph_conformance_suite_passes() {
     run("conformance");
 }
 
 #[test]
+#[long]
+#[needs(root, frameworks, tun)]
 fn langgraph_repeats_no_model_call_after_kills() {
     run("langgraph");
 }
 
 #[test]
+#[long]
+#[needs(root, frameworks, tun)]
 fn pydantic_ai_repeats_no_model_call_after_kills() {
     run("pydantic_ai");
 }
 
 #[test]
+#[needs(frameworks)]
 fn changed_tools_nodes_and_runs_never_replay_silently() {
     let sdk = TestEnv::repo("sdk/python");
     run(&format!(
@@ -101,26 +112,36 @@ fn unions_keep_their_members_between_agents() {
 }
 
 #[test]
+#[long]
+#[needs(root, frameworks)]
 fn a_pinned_prompt_changes_only_future_turns() {
     run("pinned");
 }
 
 #[test]
+#[long]
+#[needs(root, frameworks, tun)]
 fn pydantic_ai_survives_stops_failures_and_prompt_edits() {
     run("assistant_chat");
 }
 
 #[test]
+#[long]
+#[needs(root, frameworks, tun)]
 fn langgraph_survives_stops_failures_and_prompt_edits() {
     run("graph_chat");
 }
 
 #[test]
+#[long]
+#[needs(root, frameworks, tun)]
 fn langgraph_resumes_after_a_cancellation_or_failure() {
     run("graph_resume");
 }
 
 #[test]
+#[long]
+#[needs(root, frameworks)]
 fn a_renamed_step_parks_and_a_patch_changes_only_future_turns() {
     run("upgrades");
 }

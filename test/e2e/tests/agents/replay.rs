@@ -1,6 +1,7 @@
 //! Tests that a replay follows its journal, for generated programs and for journals of an earlier release.
 
 use prism_e2e::TestEnv;
+use prism_test_kit::{long, needs};
 
 use crate::attachments::{AS_ROOT, on_machine_as};
 
@@ -22,16 +23,22 @@ fn small_programs_survive_a_stop_at_every_point() {
 }
 
 #[test]
+#[long]
+#[needs(root)]
 fn small_programs_survive_each_stop_alone() {
     run(". ./property.sh 0 11 1");
 }
 
 #[test]
+#[long]
+#[needs(root)]
 fn nested_programs_survive_a_stop_at_every_point() {
     run(". ./property.sh 11 33 10");
 }
 
 #[test]
+#[long]
+#[needs(root, frameworks, release_3)]
 fn released_journals_keep_their_step_names_and_effect_keys() {
     let released = std::env::var_os("PRISM_AGENTS_RELEASED_BIN_DIR").expect(
         "PRISM_AGENTS_RELEASED_BIN_DIR names the released binaries; `cargo xtask test` sets it",

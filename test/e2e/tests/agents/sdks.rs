@@ -1,6 +1,7 @@
 //! Runs `test/scenarios` in both SDKs, and tests the TypeScript SDK as `npm pack` delivers it.
 
 use prism_e2e::TestEnv;
+use prism_test_kit::{long, needs};
 
 use crate::attachments::{AS_ROOT, on_machine_as};
 
@@ -16,36 +17,54 @@ fn run(case: &str) {
 }
 
 #[test]
-fn sample_scenarios_pass_in_both_languages() {
-    run("sample");
+fn a_sample_scenario_passes_in_python() {
+    run("scenarios python race");
 }
 
 #[test]
+#[needs(typescript)]
+fn a_sample_scenario_passes_in_typescript() {
+    run("scenarios typescript race");
+}
+
+#[test]
+#[long]
+#[needs(root)]
 fn all_scenarios_pass_in_python() {
     run("scenarios python");
 }
 
 #[test]
+#[long]
+#[needs(root, typescript)]
 fn all_scenarios_pass_in_typescript() {
     run("scenarios typescript");
 }
 
 #[test]
+#[long]
+#[needs(root, typescript)]
 fn the_typescript_example_runs_as_a_type() {
     run("example");
 }
 
 #[test]
+#[long]
+#[needs(root, typescript)]
 fn a_typescript_agent_outlasts_a_daemon_restart() {
     run("daemon_restart");
 }
 
 #[test]
+#[long]
+#[needs(root, typescript)]
 fn typescript_commands_jobs_and_timers_survive_idle_stops() {
     run("actions");
 }
 
 #[test]
+#[long]
+#[needs(root, typescript)]
 fn an_external_typescript_agent_is_fenced_by_its_successor() {
     run("external");
 }

@@ -1,17 +1,21 @@
-# One function for each test of sdks.rs. Agents import the TypeScript SDK from its packed file.
-node=/opt/prism-test/node
-[ -x $node/bin/node ] && [ -d /opt/prism-test/typescript/build ] || skip 'no Node.js tools; sudo scripts/setup-test-host installs them'
+# One function for each test of sdks.rs.
 cp -r "$repo/test/scenarios" programs
-cp "$repo"/{examples/agents/typescript/expenses.ts,test/e2e/tests/agents/typescript/*.ts} programs
-"$repo/sdk/typescript/tools/install" programs &
-installing=$!
-# A volume is much faster than uploading Node.js as an environment.
-volumes=(--volume="shared=$PWD/outside" --volume="node=$node:ro")
-start_server "${volumes[@]}"; wait $installing
 
-# scenarios LANGUAGES [NAMES]
-scenarios() { PRISM_API=$(context api) PRISM_TOKEN=$(context token) python3 -B programs/on_server.py outside "$@"; }
-sample() { scenarios python,typescript race; }
+# Starts a server for TypeScript agents, which import the SDK from its packed file.
+start_with_node() {
+    node=/opt/prism-test/node
+    cp "$repo"/{examples/agents/typescript/expenses.ts,test/e2e/tests/agents/typescript/*.ts} programs
+    "$repo/sdk/typescript/tools/install" programs & local installing=$!
+    # A volume is much faster than uploading Node.js as an environment.
+    volumes=(--volume="shared=$PWD/outside" --volume="node=$node:ro")
+    start_server "${volumes[@]}"; wait $installing
+}
+
+# scenarios LANGUAGE [NAMES]
+scenarios() {
+    if [ "$1" = typescript ]; then start_with_node; else start_server; fi
+    PRISM_API=$(context api) PRISM_TOKEN=$(context token) python3 -B programs/on_server.py outside "$@"
+}
 
 # write_typescript NAME
 write_typescript() {
@@ -20,11 +24,12 @@ write_typescript() {
 }
 
 example() {
+    start_with_node
     write_typescript expenses; agent deploy programs/expenses.yaml
     says booked agent call expenses/ada claim '{"item": "a book", "amount": 30}'
     if agent call expenses/ada claim '{"item": "a book"}'; then false; fi
     agent send expenses/ada --subject claim '{"item": "a desk", "amount": 300}'
-    soon has expenses/ada '.approvals[0].prompt' 'Pay 300 to ada for a desk?'
+    soon has expenses/ada approvals.0.prompt 'Pay 300 to ada for a desk?'
     same "$(agent call expenses/ada total)" 30
     agent approve expenses/ada
     soon says '^330$' agent call expenses/ada total
@@ -32,28 +37,31 @@ example() {
 }
 
 daemon_restart() {
+    start_with_node
     write_typescript patient; agent run programs/patient.yaml --detach
     held_at step; crash s1; release step; serve s1 "${volumes[@]}"
     soon agent send patient hello; completes patient
-    has patient '[.result, .usage.tokens]' '["hello",7]'; same "$(effects)" step
+    has patient '[result, usage.tokens]' '["hello",7]'; same "$(effects)" step
 }
 
 actions() {
+    start_with_node
     write_typescript tour; agent run programs/tour.yaml
-    has tour '.result | del(.runs)' '{"command":[3,"out\n"],"job":"COMPLETED","timer":"timer","values":true,"steps":300,"child":null}'
-    has tour '.result.runs > 1' true; same "$(effects)" 'command values'
+    has tour '{key: value for key, value in vars(result).items() if key != "runs"}' '{"command":[3,"out\n"],"job":"COMPLETED","timer":"timer","values":true,"steps":300,"child":null}'
+    has tour 'result.runs > 1' true; same "$(effects)" 'command values'
     write_typescript stuck; agent run programs/stuck.yaml --detach
-    settles stuck FAILED; says 'can never settle' get stuck .message
+    settles stuck FAILED; says 'can never settle' get stuck message
 }
 
 external() {
+    start_with_node
     remote() { PRISM_API=$(context api) PRISM_TOKEN=$token $node/bin/node programs/remote.ts; }
     echo '{agent: remote, external: true}' > remote.yaml; agent run remote.yaml --detach
     token=$(agent token remote --for program)
     remote > first.out & local first=$!
-    soon step_has remote wait .state WAITING
+    soon step_has remote wait state WAITING
     remote > second.out & local second=$!
     wait $first; same "$(< first.out)" Stopped
     agent send remote hello; wait $second
-    same "$(< second.out)" hello; has remote .result hello; same "$(effects)" step
+    same "$(< second.out)" hello; has remote result hello; same "$(effects)" step
 }

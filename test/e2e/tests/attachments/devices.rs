@@ -1,6 +1,10 @@
 //! Tests access to GPUs and other devices, using mock device files that read as zeros.
 
+use prism_test_kit::{every_test, long, needs};
+
 use super::{AS_USER, on_machine, on_machine_as};
+
+every_test!(needs(root));
 
 const NVIDIA: &str =
     "for name in nvidia{0,1,ctl,-uvm} ttyUSB0; do mknod -m 666 /dev/$name c 1 5; done";
@@ -9,6 +13,7 @@ const AMD: &str =
 mount -t tmpfs none /sys/class; mkdir -p /sys/class/drm/renderD129/device; echo 0x1002 > $_/vendor";
 
 #[test]
+#[long]
 fn a_gpu_is_exclusive_unless_shared() {
     on_machine(
         NVIDIA,
@@ -40,6 +45,7 @@ fn amd_gpus_are_detected_among_other_graphics_devices() {
 }
 
 #[test]
+#[long]
 fn a_device_is_visible_only_to_tasks_that_request_it() {
     on_machine(
         NVIDIA,
@@ -50,6 +56,7 @@ ends 1 prismctl run -- test -e /dev/ttyUSB0"#,
 }
 
 #[test]
+#[long]
 fn a_local_run_waits_for_gpus_held_by_a_stopped_server() {
     on_machine(
         NVIDIA,
@@ -61,6 +68,7 @@ server; sb rm box; wait $own"#,
 }
 
 #[test]
+#[long]
 fn only_work_with_an_nvidia_gpu_sees_the_drivers_modules() {
     let modules = "mount -t tmpfs -o mode=755 none /sys/module
 for name in nvidia nvidia_uvm other; do mkdir /sys/module/$name; echo live > $_/initstate; done";
@@ -73,6 +81,8 @@ ends 1 prismctl run -- test -e /sys/module/nvidia"#,
 }
 
 #[test]
+#[long]
+#[needs(uidmap)]
 fn exec_keeps_the_group_that_may_open_the_gpu() {
     // The kernel lets an account drop its groups only if it has subordinate IDs.
     let restricted = "chgrp 4242 /dev/kfd /dev/dri/*; chmod 660 /dev/kfd /dev/dri/*

@@ -1,6 +1,10 @@
 //! Tests a run's traffic through the node's proxy, which is a mock in `world.py`.
 
+use prism_test_kit::every_test;
+
 use super::network::with_mock_network;
+
+every_test!(long, needs(root, curl, iproute2, openssl));
 
 #[test]
 fn allowed_public_traffic_goes_through_the_proxy() {

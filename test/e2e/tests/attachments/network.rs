@@ -1,10 +1,15 @@
 //! Tests sandbox network access against a web server, a malicious DNS server and a mock metadata service.
 
+use prism_test_kit::{every_test, long};
+
+every_test!(needs(root, curl, iproute2, openssl));
+
 pub(super) fn with_mock_network(script: &str) {
     super::on_machine(include_str!("world.sh"), script);
 }
 
 #[test]
+#[long]
 fn a_sandbox_reaches_only_allowed_hosts() {
     with_mock_network(
         r#"server --allow-plain
@@ -21,6 +26,7 @@ same "$(reached 10.0.0.0/8:80,lan.test)" 'lan.test 10.0.0.2'"#,
 }
 
 #[test]
+#[long]
 fn another_host_name_at_an_allowed_address_is_blocked() {
     with_mock_network(
         r#": > served; : > resolved
@@ -35,6 +41,7 @@ same "$(prismctl run --network good.test -- 'curl -ks https://good.test/large go
 }
 
 #[test]
+#[long]
 fn outbound_udp_and_published_ports_work() {
     with_mock_network(
         r#"echo 'import socket; s = socket.socket(type=2); s.sendto(b"a", ("11.0.0.2", 7)); print(s.recv(9))' > echo.py
@@ -60,6 +67,7 @@ ends 1 grep emases said"#,
 }
 
 #[test]
+#[long]
 fn a_workload_reports_a_busy_published_port_until_it_is_free() {
     with_mock_network(
         r#"server --allow-plain

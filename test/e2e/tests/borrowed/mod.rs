@@ -11,7 +11,10 @@ use std::fs;
 
 use prism_e2e::cluster::{self, Worker};
 use prism_e2e::{Output, Server, TIMEOUT, until};
+use prism_test_kit::every_test;
 use serde_json::{Value, json};
+
+every_test!(group(cluster));
 
 /// More CPUs than the server has, so that tasks need the pool.
 const CPUS: u32 = 1024;

@@ -3,7 +3,7 @@ for instruction in 'COPPY a b' 'RUN --mount=type=ssh true' 'ADD http://127.0.0.1
     'RUN --mount=type=secret,id=absent,required true'; do
     dockerfile 'RUN true' "$instruction"; fails Dockerfile:3 build
 done
-same "$(prismctl build ls -o json | jq '.items | length')" 0
+same "$(prismctl build ls -o json | field 'len(items)')" 0
 
 echo ignored | tee web/ignored > web/.dockerignore
 for instruction in 'COPY absent /' 'COPY ignored /' 'COPY Dockerfile /usr/'; do

@@ -1,17 +1,17 @@
-//! Tests `build` and `deploy`. Each script has its own network namespace. Needs root.
-
-use std::path::Path;
+//! Tests `build` and `deploy`. Each script has its own network namespace.
 
 use prism_driver_kit::docker::DockerEngine;
 use prism_e2e::TestEnv;
+use prism_test_kit::{every_test, long, needs};
 
 use crate::attachments::{AS_ROOT, AS_USER, on_machine_as};
 use crate::services::{HELPERS, SHUTDOWN};
 use crate::workloads::script;
 
-const FIXTURES: &str = "/opt/prism-test/builds";
-const BUILDAH: &str = "/opt/prism-test/builders/bin/buildah";
-const SUBORDINATE_IDS: &str = "echo prism-test:200000:65536 > ids; mount --bind ids /etc/subuid; mount --bind ids /etc/subgid\n";
+every_test!(group(stacks), needs(namespaces, tun), also_with_remote_cli);
+
+const SUBORDINATE_IDS: &str =
+    "echo nobody:200000:65536 > ids; mount --bind ids /etc/subuid; mount --bind ids /etc/subgid\n";
 
 fn run(account: &str, name: &str) {
     run_after("", account, name);
@@ -26,21 +26,10 @@ fn run_after(setup: &str, account: &str, name: &str) {
     on_machine_as(account, &prepare, &script(&lines));
 }
 
-fn deploy_apps(account: &str) {
-    if !Path::new(FIXTURES).exists() {
-        prism_test_kit::skip!("no {FIXTURES}; sudo scripts/setup-test-host --long creates it");
-    }
-    run(account, "apps");
-}
-
 fn compare_with_peers(account: &str) {
-    if !Path::new(FIXTURES).exists() || !Path::new(BUILDAH).exists() {
-        prism_test_kit::skip!("no base image or Buildah; run sudo scripts/setup-test-host --long");
-    }
-    if let Some(engine) = DockerEngine::with_buildx() {
-        let setup = format!("DOCKER_HOST='{}' bash build-with-peers.sh", engine.host());
-        run_after(&setup, account, "peers");
-    }
+    let engine = DockerEngine::with_buildx();
+    let setup = format!("DOCKER_HOST='{}' bash build-with-peers.sh", engine.host());
+    run_after(&setup, account, "peers");
 }
 
 #[test]
@@ -64,61 +53,85 @@ fn a_redeploy_keeps_its_url_and_a_failed_one_keeps_serving() {
 }
 
 #[test]
+#[long]
+#[needs(root)]
 fn an_ordinary_account_reuses_cached_steps() {
     run(AS_USER, "cache");
 }
 
 #[test]
+#[long]
+#[needs(root)]
 fn an_ordinary_account_redeploys() {
     run(AS_USER, "redeploy");
 }
 
 #[test]
+#[long]
+#[needs(root)]
 fn bad_input_is_refused_with_its_line() {
     run(AS_ROOT, "bad-input");
 }
 
 #[test]
+#[long]
+#[needs(root)]
 fn specs_build_their_own_images() {
     run(AS_ROOT, "specs");
 }
 
 #[test]
+#[long]
+#[needs(root, api_clients, build_fixtures, curl)]
 fn four_apps_answer_on_two_nodes() {
-    deploy_apps(AS_ROOT);
+    run(AS_ROOT, "apps");
 }
 
 #[test]
+#[long]
+#[needs(root, api_clients, build_fixtures, curl)]
 fn an_ordinary_account_deploys_four_apps() {
-    deploy_apps(AS_USER);
+    run(AS_USER, "apps");
 }
 
 #[test]
+#[long]
+#[needs(root)]
 fn a_service_survives_the_loss_of_the_node_that_built_it() {
     run(AS_ROOT, "node-loss");
 }
 
 #[test]
+#[long]
+#[needs(root)]
 fn a_failover_keeps_images_and_fails_the_running_build() {
     run(AS_ROOT, "failover");
 }
 
 #[test]
+#[long]
+#[needs(root)]
 fn runaway_builds_leave_the_service_answering() {
     run(AS_ROOT, "runaway");
 }
 
 #[test]
+#[long]
+#[needs(root)]
 fn an_older_build_never_replaces_a_newer_one() {
     run(AS_ROOT, "overtaken");
 }
 
 #[test]
+#[long]
+#[needs(build_fixtures, buildah, docker26, jq)]
 fn images_match_those_of_docker_and_buildah() {
     compare_with_peers(AS_ROOT);
 }
 
 #[test]
+#[long]
+#[needs(build_fixtures, buildah, docker26, jq, uidmap)]
 fn an_ordinary_accounts_images_match_those_of_docker_and_buildah() {
     compare_with_peers(&[SUBORDINATE_IDS, AS_USER].concat());
 }

@@ -3,7 +3,7 @@ start_server; write_server one; deploy web --cpu 100m
 
 write_server two "RUN python3 -c 'b\"x\" * (512 << 20)'"
 fails Dockerfile:5 prismctl deploy web --build-memory 64Mi
-same "$(prismctl build ls -o json | jq -r '.items[0].reason')" out_of_memory
+same "$(prismctl build ls -o json | field items.0.reason)" out_of_memory
 
 dockerfile 'RUN head -c 128M /dev/urandom > /large'; fails Dockerfile:2 build --disk 16Mi; build_has reason disk_exceeded
 dockerfile "RUN $nap"; fails "time limit of 2s" build --time-limit 2s; soon build_has reason timeout; soon ends 1 naps

@@ -2,6 +2,7 @@
 
 use prism_e2e::dashboard::Visitor;
 use prism_e2e::{cluster, until};
+use prism_test_kit::needs;
 use serde_json::json;
 
 use super::{SERVER, attributes, cookie_path, login_link, token_form, with_role};
@@ -48,6 +49,7 @@ fn a_link_from_another_site_needs_confirmation() {
 }
 
 #[test]
+#[needs(curl)]
 fn open_passes_the_link_to_the_browser_outside_its_command_line() {
     SERVER.get().bash(
         r#"cat > browser <<'END'

@@ -1,5 +1,7 @@
 //! Tests that Prism's engine and Docker treat images alike.
 
+use prism_test_kit::{long, needs};
+
 use super::DockerNode;
 
 const KINDS: [&str; 2] = ["container", "docker"];
@@ -45,6 +47,7 @@ lacks . docker volume ls -q"#,
 }
 
 #[test]
+#[long]
 fn only_apply_follows_a_tag_that_was_pushed_again() {
     let node = DockerNode::start();
     for kind in KINDS {
@@ -64,6 +67,7 @@ runs() { same "$(in_web 'cat /version')" $1; }
 }
 
 #[test]
+#[needs(curl)]
 fn a_failed_pull_stops_nothing() {
     let node = DockerNode::start();
     node.engine
@@ -85,6 +89,7 @@ has revision 1; same "$(in_web 'cat /tmp/run')" "$before"; wl rm web"#);
 }
 
 #[test]
+#[long]
 fn the_user_of_a_container_reads_its_files_and_secrets() {
     let node = DockerNode::start();
     for kind in KINDS {
@@ -96,6 +101,7 @@ wl rm web"#);
 }
 
 #[test]
+#[long]
 fn a_private_image_is_pulled_with_the_accounts_docker_login() {
     DockerNode::start().bash("docker", r#"private=127.0.0.1:5001
 echo 'me:$2b$04$t8aRoo2sCNLWOmtYuSCS/.elD2ypY8lb63vtVKc.mRR3o4YCwtHeO' > users

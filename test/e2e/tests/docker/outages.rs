@@ -1,5 +1,7 @@
 //! Tests outages of the Docker engine.
 
+use prism_test_kit::long;
+
 use super::DockerNode;
 
 const APPLY: &str = r#"apply "image: '$busybox', command: 'echo up; exec sleep 600'"
@@ -27,6 +29,7 @@ has instances.0.restarts 0; same "$(logs)" up; wl rm web; soon lacks . docker ps
 }
 
 #[test]
+#[long]
 fn a_container_that_stopped_with_its_engine_starts_again() {
     let mut node = DockerNode::start();
     node.bash("docker", APPLY);

@@ -1,8 +1,11 @@
 //! Tests that Prism's own image drives the engine that it runs on.
 
 use prism_e2e::TestEnv;
+use prism_test_kit::every_test;
 
 use super::{bash_beside, engine_with_registry};
+
+every_test!(long, needs(curl));
 
 fn run_image(options: &str) {
     let lines = format!("options=({options})\n{}", include_str!("packaging.sh"));

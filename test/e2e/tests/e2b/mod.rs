@@ -1,6 +1,9 @@
 //! Tests the E2B API, MCP and the Python package with real clients, on loopback only.
 
 use prism_e2e::TestEnv;
+use prism_test_kit::{every_test, long, needs};
+
+every_test!(group(e2b), needs(root, iproute2));
 
 const CLIENTS: &str = "/opt/prism-test/e2b";
 
@@ -16,41 +19,49 @@ pub(crate) fn pytest(environment: &str, file: &str) -> String {
 }
 
 #[test]
+#[needs(e2b)]
 fn sandboxes_are_created_paused_forked_and_killed() {
     bash(&pytest("sdk", "sdk/test_sandboxes.py"));
 }
 
 #[test]
+#[needs(e2b)]
 fn the_sdk_version_that_frameworks_pin_works() {
     bash(&pytest("pinned", "sdk/test_pinned.py"));
 }
 
 #[test]
+#[needs(e2b)]
 fn commands_and_terminals_run() {
     bash(&pytest("sdk", "sdk/test_commands.py"));
 }
 
 #[test]
+#[needs(e2b)]
 fn files_are_transferred_and_watched() {
     bash(&pytest("sdk", "sdk/test_files.py"));
 }
 
 #[test]
+#[needs(curl, e2b, node, sandbox_python)]
 fn the_interpreter_keeps_state_and_returns_rich_results() {
     bash(&pytest("sdk", "sdk/test_interpreter.py"));
 }
 
 #[test]
+#[needs(e2b, node)]
 fn ports_are_reached_by_host_name() {
     bash(&pytest("sdk", "sdk/test_ports.py"));
 }
 
 #[test]
+#[needs(e2b)]
 fn templates_are_built_and_started() {
     bash(&pytest("sdk", "sdk/test_templates.py"));
 }
 
 #[test]
+#[needs(e2b, node, sandbox_python)]
 fn mcp_clients_complete_tasks() {
     bash(&pytest("sdk", "sdk/test_mcp.py"));
 }
@@ -65,27 +76,33 @@ fn test_package(file: &str) {
 }
 
 #[test]
+#[needs(frameworks)]
 fn the_python_package_runs_sandboxes_jobs_sweeps_and_functions() {
     test_package("test_package.py");
 }
 
 #[test]
+#[long]
+#[needs(frameworks)]
 fn the_executor_behaves_like_a_process_pool() {
     test_package("test_process_pool.py");
 }
 
 #[test]
+#[needs(e2b, node, sandbox_python)]
 fn the_examples_run() {
     bash(&pytest("sdk", "sdk/test_examples.py"));
 }
 
 #[test]
+#[needs(e2b, sandbox_python)]
 fn the_python_example_runs_on_a_server_without_root() {
     let test = pytest("sdk", "sdk/test_examples.py -k python");
     bash(&format!("SERVER_USER=nobody {test}"));
 }
 
 #[test]
+#[needs(e2b)]
 fn a_node_without_the_tun_device_reports_the_cause() {
     let test = pytest("sdk", "sdk/test_without_tun.py");
     let deny = r#"mount -t tmpfs -o mode=700 none /dev/net && exec "$@""#;
@@ -95,21 +112,31 @@ fn a_node_without_the_tun_device_reports_the_cause() {
 }
 
 mod limits {
+    use prism_test_kit::{every_test, needs};
+
     use super::{bash, pytest, test_package};
 
+    every_test!(long);
+
     #[test]
+    #[needs(frameworks)]
     fn the_python_package_reaches_its_limits() {
         test_package("test_limits.py");
     }
 
     #[test]
+    #[needs(e2b, sandbox_python)]
     fn e2b_and_mcp_clients_reach_their_limits() {
         bash(&pytest("sdk", "sdk/test_limits.py"));
     }
 }
 
 mod deployments {
+    use prism_test_kit::{every_test, needs};
+
     use super::{CLIENTS, bash};
+
+    every_test!(long);
 
     /// Runs a deployment's test file against the nodes that `with-nodes` starts for it.
     fn with_nodes(deployment: &str, environment: &str) {
@@ -119,48 +146,51 @@ mod deployments {
     }
 
     #[test]
+    #[needs(e2b, sandbox_python)]
     fn a_workers_sandbox_is_used_through_a_follower() {
         with_nodes("cluster", "sdk");
     }
 
     #[test]
+    #[needs(e2b, openssl, sandbox_python)]
     fn the_pinned_interpreter_runs_code_in_tls_domain_mode() {
         with_nodes("domain", "pinned");
     }
 }
 
 mod suites {
+    use prism_test_kit::{every_test, needs};
+
     use super::{bash, pytest};
 
+    every_test!(long);
+
     #[test]
+    #[needs(e2b, sandbox_python)]
     fn cells_commands_and_mcp_share_a_sandbox() {
-        if !std::path::Path::new("/usr/local/lib/prism/python").exists() {
-            prism_test_kit::skip!("the Python environment of sandboxes is not installed");
-        }
         bash(&pytest("sdk", "suites/test_shared_sandbox.py"));
     }
 
     #[test]
+    #[needs(e2b, sandbox_python)]
     fn python_cells_behave_as_in_a_notebook() {
         bash(&pytest("sdk", "suites/test_cells.py -k 'not TestRAndJava'"));
     }
 
     #[test]
+    #[needs(common_programs, e2b, sandbox_python)]
     fn r_and_java_cells_run() {
-        for program in ["/usr/bin/Rscript", "/usr/bin/jshell"] {
-            if !std::path::Path::new(program).exists() {
-                prism_test_kit::skip!("{program} is not installed");
-            }
-        }
         bash(&pytest("sdk", "suites/test_cells.py -k TestRAndJava"));
     }
 
     #[test]
+    #[needs(e2b)]
     fn mcp_conformance_passes() {
         bash(&pytest("sdk", "suites/test_mcp_conformance.py"));
     }
 
     #[test]
+    #[needs(e2b_frameworks, sandbox_python)]
     fn langchain_passes() {
         bash(&pytest(
             "langchain",
@@ -169,11 +199,13 @@ mod suites {
     }
 
     #[test]
+    #[needs(e2b_frameworks)]
     fn pydantic_ai_passes() {
         bash(&pytest("pydantic", "suites/test_pydantic.py"));
     }
 
     #[test]
+    #[needs(e2b_frameworks)]
     fn inspect_passes() {
         bash(&pytest(
             "inspect",

@@ -1,6 +1,7 @@
 //! Tests that tasks dispatched to a node in advance can be recalled wherever they are queued.
 
 use prism_e2e::{Server, until};
+use prism_test_kit::long;
 use serde_json::Value;
 
 #[test]
@@ -10,7 +11,7 @@ fn a_long_poll_returns_on_job_end_or_timeout() {
         r#"prismctl job submit --name long --cpu 100m --memory 32Mi -- sleep 600
 token=$(prismctl token create reader --role viewer)
 api=$(grep -o -m 1 'http://[^"]*' "$XDG_CONFIG_HOME/prism/contexts.toml")
-ask() { curl -sS -H "authorization: Bearer $token" "$api/api/v1/jobs/long?wait=$1"; }
+ask() { http-request -m 0 -H "authorization: Bearer $token" "$api/api/v1/jobs/long?wait=$1"; }
 ask 10m > over & waits=$!
 ask 300ms | grep -E '"status":"(QUEUED|RUNNING)"'; ask 11m | grep 'at most 600s'
 prismctl job cancel long; wait $waits; grep '"status":"CANCELLED"' over"#,
@@ -18,6 +19,7 @@ prismctl job cancel long; wait $waits; grep '"status":"CANCELLED"' over"#,
 }
 
 #[test]
+#[long]
 fn a_cordoned_node_returns_tasks_dispatched_in_advance() {
     let server = Server::start();
     let line = "[ {index} -lt 600 ] || sleep 600";
@@ -42,6 +44,7 @@ fn a_cordoned_node_returns_tasks_dispatched_in_advance() {
 }
 
 #[test]
+#[long]
 fn concurrency_one_preserves_order_behind_a_slow_task() {
     prism_e2e::TestEnv::new().bash(r#"mkdir out
 prismctl run --array 80 --concurrency 1 --volume out -- '[ {index} != 30 ] || sleep 1; echo {index} >> out/all'

@@ -3,7 +3,7 @@
 use std::process::{Command, Stdio};
 
 use prism_e2e::{Output, Server, TIMEOUT, TestEnv};
-use prism_test_kit::assert_contains;
+use prism_test_kit::{assert_contains, long};
 
 /// Runs a shell command in the test's working directory, with `$0` set to `prismctl`.
 fn shell(env: &TestEnv, line: &str) -> Output {
@@ -18,6 +18,7 @@ fn shell(env: &TestEnv, line: &str) -> Output {
 }
 
 #[test]
+#[long]
 fn stdin_reaches_the_command() {
     let env = TestEnv::new();
     env.write("data.csv", "1\n3\n2\n");
@@ -56,6 +57,7 @@ fn stdin_reaches_the_command() {
 }
 
 #[test]
+#[long]
 fn local_runs_accept_input_of_any_size() {
     Server::start().bash(
         r#"seq 2500000 > long; sum=$(cksum < long)
@@ -79,6 +81,7 @@ same "$(prismctl run a.slurm)" '1 2'"#,
 }
 
 #[test]
+#[long]
 fn submit_does_not_consume_the_stdin_of_a_shell_loop() {
     let server = Server::start();
     let env = &server.place;
@@ -98,6 +101,7 @@ fn submit_does_not_consume_the_stdin_of_a_shell_loop() {
 }
 
 #[test]
+#[long]
 fn a_missing_sibling_file_suggests_the_file_flag() {
     let env = TestEnv::new();
     env.write("data.csv", "1\n");
@@ -121,6 +125,7 @@ fn a_missing_sibling_file_suggests_the_file_flag() {
 }
 
 #[test]
+#[long]
 fn a_symlinked_directory_is_uploaded_only_from_the_command_line() {
     let env = TestEnv::new();
     let disk = env.path().join("disk");
@@ -136,6 +141,7 @@ fn a_symlinked_directory_is_uploaded_only_from_the_command_line() {
 }
 
 #[test]
+#[long]
 fn an_unknown_run_is_reported_and_the_files_hint_appears_once() {
     let env = TestEnv::new();
     let stderr = env.ctl(&["job", "logs", "gone"]).expect(4).stderr;
@@ -147,6 +153,7 @@ fn an_unknown_run_is_reported_and_the_files_hint_appears_once() {
 }
 
 #[test]
+#[long]
 fn a_single_task_prints_its_output_unchanged() {
     let env = TestEnv::new();
     let output = env.ctl(&[
@@ -179,6 +186,7 @@ fn an_idle_stdin_socket_suggests_the_stdin_flag() {
 }
 
 #[test]
+#[long]
 fn a_missing_interpreter_is_reported_with_redirected_stdin() {
     TestEnv::new().bash(
         r#"printf '#!/bin/nowhere -f\ncat\n' > a.csh
@@ -187,6 +195,7 @@ fails 'program not found: /bin/nowhere, which' prismctl run a.csh < a.csh"#,
 }
 
 #[test]
+#[long]
 fn filters_with_identical_input_run_concurrently() {
     TestEnv::new().bash(
         r#"echo a | tee 1 > 2; touch 3 4
@@ -196,6 +205,7 @@ same "$(cat ?.out | xargs)" '1 1 0 0'"#,
 }
 
 #[test]
+#[long]
 fn large_input_is_unaffected_by_overwriting_its_file() {
     TestEnv::new().bash(
         r#"mkdir v; seq 2500000 > v/log
@@ -205,6 +215,7 @@ same "$(prismctl job logs command --all | xargs)" '2500000 2500000'"#,
 }
 
 #[test]
+#[long]
 fn a_command_may_have_crlf_line_endings() {
     TestEnv::new().bash(r#"same "$(prismctl run -- $'a=1\r\necho "$a"2\r\n')" 12"#);
 }

@@ -1,6 +1,7 @@
 //! Tests raising time or memory limits for tasks that exceeded them, without rerunning the others.
 
 use prism_e2e::{Server, TestEnv};
+use prism_test_kit::long;
 
 const FILE: &str = r#"
 file() { printf 'job: fit\narray: 3\ncommand: [python3, -c, "x = b%s * ({index} // 2 << 27)"]\nresources: {memory: %s}\n' "'x'" $1 > fit.yaml; }
@@ -8,6 +9,7 @@ tries() { cut -d, -f3 | xargs; }
 "#;
 
 #[test]
+#[long]
 fn raising_memory_reruns_only_out_of_memory_tasks() {
     Server::start().bash(&format!(
         r#"{FILE}
@@ -21,6 +23,7 @@ done"#
 }
 
 #[test]
+#[long]
 fn limits_changed_by_a_retry_survive_a_restart() {
     let mut server = Server::start();
     server.bash(&format!(
@@ -36,6 +39,7 @@ same "$(prismctl job results fit -o csv | tries)" 'attempt 1 1 2'"#
 }
 
 #[test]
+#[long]
 fn a_run_resumes_after_a_manual_retry_and_a_same_named_job() {
     Server::start().bash(&format!(
         r#"{FILE}
@@ -73,6 +77,7 @@ run() { prismctl run $where --name s$where --map list --volume v "$@" -- 'echo $
 "#;
 
 #[test]
+#[long]
 fn changing_concurrency_and_retries_keeps_completed_tasks() {
     for local_flag in ["--local", ""] {
         Server::start_with(&["--allow-plain"]).bash(&format!(
@@ -85,6 +90,7 @@ same "$(cat v/*.out | xargs)" '1 1 1 1'"#
 }
 
 #[test]
+#[long]
 fn a_failed_run_is_not_resumed_after_another_wrote_to_its_volume() {
     for local_flag in ["--local", ""] {
         Server::start_with(&["--allow-plain"]).bash(&format!(
@@ -97,6 +103,7 @@ same "$(tail -qn1 v/*.out | xargs)" '20 20 20'"#
 }
 
 #[test]
+#[long]
 fn a_failed_run_is_resumed_after_runs_that_write_elsewhere() {
     for local_flag in ["--local", ""] {
         Server::start_with(&["--allow-plain"]).bash(&format!(
@@ -110,6 +117,7 @@ same "$(cat v/*.out | xargs)" '1 1 1 1'"#
 }
 
 #[test]
+#[long]
 fn a_symlinked_volume_reports_its_current_target() {
     Server::start_with(&["--allow-plain"]).bash(
         r#"mkdir monday; ln -s monday latest
@@ -123,6 +131,7 @@ printf 'job: report\nafter: ["any:load"]\nvolumes: ["o:/o:ro"]\ntasks: [{command
 "#;
 
 #[test]
+#[long]
 fn a_run_restarts_after_its_dependency_was_retried() {
     for local_flag in ["--local", ""] {
         Server::start_with(&["--allow-plain"]).bash(&format!(
@@ -135,6 +144,7 @@ same "$(prismctl job logs report --task 0)" 2"#
 }
 
 #[test]
+#[long]
 fn a_name_resolves_to_the_newest_local_job() {
     prism_e2e::TestEnv::new().bash(
         r#"
@@ -153,6 +163,7 @@ printf 'job: a\nenv: {DRY: True}\ncommand: test $DRY = True\n' > a.yaml; prismct
 }
 
 #[test]
+#[long]
 fn a_task_gets_one_sigterm_and_a_kill_after_grace_is_reported() {
     Server::start().place.bash(r#"prismctl job submit --name sim --cpu 100m --time-limit 3s -- 'trap "echo asked" TERM; for i in $(seq 99); do sleep 1 & wait; done'
 prismctl job logs sim --follow | grep -m 1 asked
@@ -161,6 +172,7 @@ same "$(prismctl job logs sim)" asked; prismctl explain sim.0 | grep 'end of its
 }
 
 #[test]
+#[long]
 fn an_unrelated_unnamed_command_does_not_prevent_resuming() {
     Server::start_with(&["--allow-plain"]).bash(
         r#"for where in --local ''; do
@@ -174,6 +186,7 @@ done"#,
 }
 
 #[test]
+#[long]
 fn unsandboxed_runs_with_different_env_do_not_mix_outputs() {
     TestEnv::new().bash(
         r#"run() { prismctl run --isolation none --array 2 -e T=$1 -- "cd $PWD; echo \$T > {index}.out; test -e {index}"; }

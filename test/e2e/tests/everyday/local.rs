@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use prism_e2e::{Server, TIMEOUT, TestEnv, until};
-use prism_test_kit::assert_contains;
+use prism_test_kit::{assert_contains, long};
 
 use super::SMALL;
 
@@ -19,6 +19,7 @@ fn disk_usage(path: &Path) -> u64 {
 }
 
 #[test]
+#[long]
 fn old_runs_are_removed_and_reading_one_says_so() {
     let env = TestEnv::new();
     let run = |name: &str| {
@@ -44,6 +45,7 @@ fn old_runs_are_removed_and_reading_one_says_so() {
 }
 
 #[test]
+#[long]
 fn another_process_can_inspect_and_cancel_an_active_run() {
     let env = TestEnv::new();
     let epochs = "for n in 1 2 3; do echo epoch $n; sleep 1; done";
@@ -70,6 +72,7 @@ fn another_process_can_inspect_and_cancel_an_active_run() {
 }
 
 #[test]
+#[long]
 fn a_log_follower_is_notified_of_an_interrupted_run() {
     let env = TestEnv::new();
     let text = format!("job: long\ncommand: 'echo begun; sleep 600'\n{SMALL}");
@@ -93,6 +96,7 @@ fn a_log_follower_is_notified_of_an_interrupted_run() {
 }
 
 #[test]
+#[long]
 fn a_finished_sweep_can_be_shown_again() {
     let env = TestEnv::new();
     let text = format!(
@@ -114,6 +118,7 @@ fn a_finished_sweep_can_be_shown_again() {
 }
 
 #[test]
+#[long]
 fn a_local_run_is_found_when_a_server_is_configured() {
     let server = Server::start();
     let text = format!("job: alone\ncommand: echo here\n{SMALL}");
@@ -126,6 +131,7 @@ fn a_local_run_is_found_when_a_server_is_configured() {
 }
 
 #[test]
+#[long]
 fn scripts_get_args_and_env_and_discarded_files_cause_a_hint() {
     let env = TestEnv::new();
     let script = env.write("score.sh", "echo $SEED $(cat \"$1\")\n");
@@ -146,6 +152,7 @@ fn scripts_get_args_and_env_and_discarded_files_cause_a_hint() {
 }
 
 #[test]
+#[long]
 fn each_unsandboxed_task_has_its_own_directory() {
     let env = TestEnv::new();
     let text = format!(
@@ -159,6 +166,7 @@ fn each_unsandboxed_task_has_its_own_directory() {
 }
 
 #[test]
+#[long]
 fn only_the_successful_attempt_is_printed() {
     let env = TestEnv::new();
     let script = "echo row $PRISM_TASK_ATTEMPT\n[ $PRISM_TASK_ATTEMPT = 2 ]\n";
@@ -168,6 +176,7 @@ fn only_the_successful_attempt_is_printed() {
 }
 
 #[test]
+#[long]
 fn each_run_of_the_same_script_can_be_read_afterwards() {
     let env = TestEnv::new();
     let file = env.write("anneal.sh", "echo $PRISM_JOB_ID\n");
@@ -183,6 +192,7 @@ fn each_run_of_the_same_script_can_be_read_afterwards() {
 
 /// The sparse file exceeds the task's disk limit without using real space.
 #[test]
+#[long]
 fn the_task_disk_limit_does_not_apply_to_host_volumes() {
     let env = TestEnv::new();
     std::fs::create_dir(env.work().join("out")).expect("a folder");
@@ -202,6 +212,7 @@ fn a_command_given_as_a_file_suggests_the_double_dash() {
 }
 
 #[test]
+#[long]
 fn an_interrupted_run_leaves_only_removable_directories() {
     let env = TestEnv::new();
     let file = env.write("long.sh", "echo begun; sleep 600\n");
@@ -231,6 +242,7 @@ fn volume_flags_resolve_against_the_working_directory() {
 
 /// The output exceeds the log size limit.
 #[test]
+#[long]
 fn long_output_is_complete_with_retries_enabled() {
     let env = TestEnv::new();
     let file = env.write("export.sh", "seq 3000000\n");
@@ -240,6 +252,7 @@ fn long_output_is_complete_with_retries_enabled() {
 }
 
 #[test]
+#[long]
 fn a_run_whose_stdout_closed_is_not_resumed() {
     let env = TestEnv::new();
     let line = [
@@ -268,6 +281,7 @@ fn a_run_whose_stdout_closed_is_not_resumed() {
 }
 
 #[test]
+#[long]
 fn an_interrupted_array_can_be_read_and_cancelled_without_losing_saved_logs() {
     let env = TestEnv::new();
     let run = env.start(
@@ -299,6 +313,7 @@ fn an_interrupted_array_can_be_read_and_cancelled_without_losing_saved_logs() {
 }
 
 #[test]
+#[long]
 fn warns_about_slurm_variables_and_a_missing_item_placeholder() {
     let line = ["run", "--map", "-", "--", "echo $SLURM_ARRAY_TASK_ID"];
     let stderr = TestEnv::new().ctl_with(b"a b\0c\0", &line).expect(0).stderr;
@@ -308,6 +323,7 @@ fn warns_about_slurm_variables_and_a_missing_item_placeholder() {
 }
 
 #[test]
+#[long]
 fn ctrl_c_lets_a_task_save_state_and_resume_from_it() {
     let env = TestEnv::new();
     env.write("state", "");
@@ -323,6 +339,7 @@ fn ctrl_c_lets_a_task_save_state_and_resume_from_it() {
 }
 
 #[test]
+#[long]
 fn a_volume_replaced_by_an_unsandboxed_task_is_written_back_or_fails_the_task() {
     let env = TestEnv::new();
     env.write("out/result", "old\n");
@@ -343,6 +360,7 @@ fn a_volume_replaced_by_an_unsandboxed_task_is_written_back_or_fails_the_task() 
 }
 
 #[test]
+#[long]
 fn a_missing_shell_variable_is_reported_and_can_be_passed_by_name() {
     let env = TestEnv::new();
     let run = |flags: &[&str]| {
@@ -371,6 +389,7 @@ fn writing_back_a_replaced_volume_does_not_follow_old_symlinks() {
 }
 
 #[test]
+#[long]
 fn sigint_from_another_process_ends_the_loop_around_a_run() {
     TestEnv::new().bash(
         r#"python3 - <<'END'

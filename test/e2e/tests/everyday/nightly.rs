@@ -1,6 +1,7 @@
 //! Tests that nightly repeats of a local command are separate runs.
 
 use prism_e2e::TestEnv;
+use prism_test_kit::long;
 
 const NIGHTLY_SETUP: &str = r#"mkdir v; night=(--name n --array 2 --volume v -- 'touch v/{index}; [ {index} = 0 ] || [ ! -e v/slow ] || sleep 100; echo $PRISM_JOB_ID')
 last() { prismctl job logs n.0; }
@@ -9,6 +10,7 @@ prismctl run --concurrency 1 "${night[@]}"; first=$(last)
 "#;
 
 #[test]
+#[long]
 fn an_earlier_success_does_not_complete_an_interrupted_run() {
     TestEnv::new().bash(
         &(NIGHTLY_SETUP.to_owned()
@@ -19,6 +21,7 @@ prismctl run --concurrency 1 "${night[@]}"; test -e v/1"#),
 }
 
 #[test]
+#[long]
 fn removing_one_run_keeps_the_others() {
     TestEnv::new().bash(
         &(NIGHTLY_SETUP.to_owned()
@@ -29,6 +32,7 @@ prismctl job rm $first; same "$(prismctl job ls | grep -c COMPLETED)" 1; again"#
 }
 
 #[test]
+#[long]
 fn large_runs_are_evicted_individually() {
     TestEnv::new().bash(
         &(NIGHTLY_SETUP.to_owned()
@@ -39,6 +43,7 @@ fails 'removed to free disk space' prismctl job get $first; prismctl job wait n"
 }
 
 #[test]
+#[long]
 fn a_failed_chain_does_not_fall_back_to_earlier_runs() {
     TestEnv::new().bash(r#"mkdir v; echo '{job: a, volumes: [v], command: "test ! -e v/bad"}' >a.yaml
 echo '{job: b, after: [a], command: "true"}' >b.yaml; echo '{job: c, after: [b], command: "true"}' >c.yaml
@@ -47,6 +52,7 @@ same "$(night)" abc; touch v/bad; same "$(night)" ''; rm v/bad; same "$(night)" 
 }
 
 #[test]
+#[long]
 fn a_dependency_failure_is_visible_to_groups_and_job_wait() {
     TestEnv::new().bash(r#"mkdir v; echo '{job: a, volumes: [v], command: "test ! -e v/bad"}' >a.yaml
 echo '{job: b, group: g, after: [a], command: "true"}' >b.yaml; echo '{job: c, after: [g], command: "true"}' >c.yaml
@@ -58,6 +64,7 @@ rm v/bad; same "$(night)" abc; prismctl job wait --group g"#);
 }
 
 #[test]
+#[long]
 fn names_resolve_within_their_namespace() {
     TestEnv::new().bash(r#"echo '{job: fit, after: [fetch], command: "true"}' >fit.yaml
 ends 1 prismctl run --namespace a --name fetch -- false; prismctl run --namespace b --name fetch -- true
@@ -66,6 +73,7 @@ fails 'which is FAILED' prismctl run --namespace a fit.yaml; prismctl run --name
 }
 
 #[test]
+#[long]
 fn a_job_that_depends_on_its_own_last_run_can_resume() {
     TestEnv::new().bash(r#"mkdir v; printf 'job: n\narray: 2\nvolumes: [v]\ncommand: test ! -e v/bad{index} && echo {index} >>v/rows\n' >n.yaml
 prismctl run n.yaml; echo 'after: [n]' >>n.yaml; rm v/rows
@@ -74,6 +82,7 @@ rm v/bad1; prismctl run n.yaml; same "$(xargs <v/rows)" '0 1'"#);
 }
 
 #[test]
+#[long]
 fn inspecting_a_killed_run_records_finished_tasks_and_starts_none() {
     TestEnv::new().bash(r#"mkdir v; words=(--name n --array 3 --concurrency 1 --volume v --time-limit 5m -- 'echo {index} >>v/rows; until test -e v/go; do sleep 0.1; done')
 prismctl run "${words[@]}" & soon test -s v/rows; soon prismctl job get n; kill -9 $!; ends 137 wait $!

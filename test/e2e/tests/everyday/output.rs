@@ -1,6 +1,7 @@
 //! Tests retrieving a job's task output as combined text or as files.
 
 use prism_e2e::{Server, TestEnv};
+use prism_test_kit::long;
 
 use super::SMALL;
 
@@ -27,6 +28,7 @@ fn write_sizes_job(env: &TestEnv) -> String {
 }
 
 #[test]
+#[long]
 fn all_output_can_be_fetched_from_a_local_run() {
     let env = TestEnv::new();
     let output = env.ctl(&["run", &write_sizes_job(&env)]).expect(0);
@@ -42,6 +44,7 @@ fn all_output_can_be_fetched_from_a_local_run() {
 }
 
 #[test]
+#[long]
 fn all_output_can_be_fetched_from_a_server() {
     let server = Server::start();
     let file = write_sizes_job(&server.place);
@@ -50,6 +53,7 @@ fn all_output_can_be_fetched_from_a_server() {
 }
 
 #[test]
+#[long]
 fn following_a_queued_task_does_not_time_out() {
     Server::start().bash(r#"
 prismctl job submit --name first -- sleep 12; prismctl job submit --name second --after first -- echo late
@@ -57,6 +61,7 @@ same "$(prismctl --timeout 5s job logs second --follow)" late"#);
 }
 
 #[test]
+#[long]
 fn following_all_tasks_prints_the_last_attempt_of_each() {
     Server::start().bash(r#"
 prismctl job submit --name twice --array 2 --retries 1 -- sh -c 'echo {index}-$PRISM_TASK_ATTEMPT; sleep 1; test $PRISM_TASK_ATTEMPT = 2'
@@ -65,6 +70,7 @@ wait $!; same "$(cat files/* | xargs)" '0-2 1-2'"#);
 }
 
 #[test]
+#[long]
 fn follow_loses_no_output_when_tasks_finish_out_of_order() {
     Server::start().bash(r#"
 prismctl job submit --name large --array 2 --cpu 500m -- sh -c 'sleep $((12 - {index} * 4)); head -c 20000000 /dev/zero'
@@ -79,6 +85,7 @@ same "$(prismctl job wait a b -o json | python3 -c 'import json, sys; print(*(jo
 }
 
 #[test]
+#[long]
 fn followed_results_appear_exactly_once_across_a_restart() {
     let mut server = Server::start();
     server.bash("prismctl job submit --name two --array 2 --cpu 100m -- sleep {index}000
@@ -89,6 +96,7 @@ fn followed_results_appear_exactly_once_across_a_restart() {
 }
 
 #[test]
+#[long]
 fn dropped_output_is_marked_at_the_gap() {
     TestEnv::new().bash(r#"prismctl run --name a --array 3 -- 'seq 3000000; echo end {index}'
 ends 3 bash -c 'prismctl job logs a --all >all 2>&1'
@@ -96,6 +104,7 @@ same "$(grep -oE '^end .|dropped.*task .' all | sed 's/:.*task//' | xargs)" 'dro
 }
 
 #[test]
+#[long]
 fn streams_that_another_program_made_non_blocking_lose_nothing() {
     Server::start().bash(r#"
 under() { python3 -c 'import os, sys; [os.set_blocking(n, False) for n in (0, 1)]; os.execvp("prismctl", sys.argv)' "$@"; }
@@ -107,6 +116,7 @@ ends 1 bash -c 'prismctl run -- "seq 9 >&2" 2>/dev/full'"#);
 }
 
 #[test]
+#[long]
 fn quoted_rows_and_tiny_numbers_are_preserved() {
     TestEnv::new().bash(r#"printf '%s\n' '"S1","liver, left"' '"liver, left",3' >rows
 prismctl run --name a --map rows -- 'row={item}; echo "$row"'; prismctl job logs a --all | cmp - rows

@@ -1,8 +1,10 @@
 //! Tests that each view explains why a task has no result.
 
 use prism_e2e::{Server, TestEnv};
+use prism_test_kit::long;
 
 #[test]
+#[long]
 fn tasks_without_a_result_are_listed_and_explained() {
     TestEnv::new().bash(r#"prismctl run --name e --array 3 -o ndjson -- 'case {index} in 0) echo "{\"a\":1}";; 1) echo "{\"a\":1}" >&2;; 2) echo Error: 429 >&2;; esac' >rows 2>said
 grep '2 tasks completed without a result (1, 2)' said; grep 'JSON object to standard error' rows
@@ -11,6 +13,7 @@ prismctl explain e | grep 'task 1 completed:.*JSON object to standard error'"#);
 }
 
 #[test]
+#[long]
 fn a_retrying_task_shows_its_error_in_results() {
     Server::start().bash(r#"echo '{job: a, command: cat lock, retries: 1, backoff: {initial: 1h30m, max: 2h}}' >a.yaml; prismctl job submit a.yaml
 has() { prismctl job results a --state retrying -o json | grep 'lock: No such file'; }; soon has
@@ -26,6 +29,7 @@ prismctl job cancel a; ends 1 prismctl job wait a; prismctl job results a | grep
 }
 
 #[test]
+#[long]
 fn a_group_wait_explains_an_already_failed_job() {
     Server::start().bash(
         "ends 1 prismctl job submit --group g -w -- cat lock
@@ -34,6 +38,7 @@ fails 'lock: No such file' prismctl job wait --group g -o json",
 }
 
 #[test]
+#[long]
 fn a_background_failure_is_reported_before_the_rerun() {
     Server::start_with(&["--allow-plain"]).bash(r#"mkdir v; words=(--name a --volume v --time-limit 5m -- 'echo up; until test -e v/go; do sleep 0.1; done; false')
 prismctl run "${words[@]}" >out & soon grep up out; kill $!; ends 130 wait $!
@@ -53,6 +58,7 @@ prismctl job results a -o csv 2>said; grep 'no task has a result' said"#,
 }
 
 #[test]
+#[long]
 fn output_of_a_requeued_task_is_not_treated_as_final() {
     Server::start().bash(r#"prismctl namespace set default --instances 1
 ends 1 prismctl job submit --name a -w -- 'echo row $PRISM_TASK_ATTEMPT; test $PRISM_TASK_ATTEMPT = 2'
@@ -63,6 +69,7 @@ prismctl job cancel busy; wait $!; same "$(cat all)" 'row 2'"#);
 }
 
 #[test]
+#[long]
 fn a_pipeline_error_is_reported_although_the_task_completes() {
     TestEnv::new().bash(
         r#"prismctl run --array 2 -- 'cat results/{index} | wc -l' > table

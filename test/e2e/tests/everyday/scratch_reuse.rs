@@ -1,6 +1,9 @@
 //! Tests that reused directories carry nothing from one unsandboxed task to the next.
 
+use prism_test_kit::long;
+
 #[test]
+#[long]
 fn every_short_unsandboxed_task_starts_in_empty_directories() {
     prism_e2e::TestEnv::new().bash(
         r#"cat > job.yaml <<'END'

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use prism_e2e::{Server, TIMEOUT};
-use prism_test_kit::assert_contains;
+use prism_test_kit::{assert_contains, long};
 
 use super::SMALL;
 
@@ -20,6 +20,7 @@ fn submit_named(server: &Server, name: &str, line: &str) -> String {
 }
 
 #[test]
+#[long]
 fn a_follower_stays_with_its_job_when_the_name_is_reused() {
     let server = Server::start();
     let hold = submit_named(&server, "hold", "sleep 3");
@@ -43,6 +44,7 @@ fn a_follower_stays_with_its_job_when_the_name_is_reused() {
 }
 
 #[test]
+#[long]
 fn a_finished_job_does_not_prevent_cancelling_the_others() {
     let server = Server::start();
     let jobs = [
@@ -56,6 +58,7 @@ fn a_finished_job_does_not_prevent_cancelling_the_others() {
 }
 
 #[test]
+#[long]
 fn explain_shows_the_final_failure_after_many_retries() {
     let server = Server::start();
     let text = format!(
@@ -93,6 +96,7 @@ fn an_idempotency_key_matches_a_fresh_checkout() {
 }
 
 #[test]
+#[long]
 fn task_names_take_precedence_over_indexes() {
     let server = Server::start();
     let text = format!(
@@ -111,6 +115,7 @@ fn task_names_take_precedence_over_indexes() {
 }
 
 #[test]
+#[long]
 fn csv_results_have_stable_columns_and_exact_text() {
     let server = Server::start();
     let line = "printf '{\"text\": \"\u{200c}a\\\\r\\\\nb\"}\\n'";
@@ -128,6 +133,7 @@ fn csv_results_have_stable_columns_and_exact_text() {
 }
 
 #[test]
+#[long]
 fn a_job_that_depends_on_its_own_group_recovers_after_a_failure() {
     let server = Server::start();
     let submit = |text: &str, exit_code: i32| {
@@ -147,6 +153,7 @@ fn a_job_that_depends_on_its_own_group_recovers_after_a_failure() {
 }
 
 #[test]
+#[long]
 fn a_retried_job_waits_for_its_retried_dependency() {
     let server = Server::start();
     let tests = "[ $PRISM_TASK_ATTEMPT -gt 1 ] || exit 1; sleep 3";
@@ -168,6 +175,7 @@ fn a_retried_job_waits_for_its_retried_dependency() {
 }
 
 #[test]
+#[long]
 fn csv_results_warn_about_unfinished_tasks() {
     let server = Server::start();
     let job = submit_named(&server, "night", "sleep 600");
@@ -177,6 +185,7 @@ fn csv_results_warn_about_unfinished_tasks() {
 }
 
 #[test]
+#[long]
 fn a_job_cancelled_with_its_dependency_never_starts() {
     Server::start().bash(
         r#"
@@ -187,6 +196,7 @@ prismctl job cancel a b; prismctl job get b | tee said; grep CANCELLED said; end
 }
 
 #[test]
+#[long]
 fn individually_listed_tasks_are_retried_together() {
     Server::start().bash(
         r#"
@@ -198,6 +208,7 @@ same "$(prismctl job results j -o ndjson | grep -c '"attempt":2')" 2
 }
 
 #[test]
+#[long]
 fn a_group_wait_lists_already_finished_jobs() {
     Server::start().bash(
         r#"
@@ -220,6 +231,7 @@ fails load prismctl job submit --name report --after night --wait -- true
 }
 
 #[test]
+#[long]
 fn following_all_logs_reports_retries_of_printed_tasks() {
     Server::start().bash(
         r#"
@@ -232,6 +244,7 @@ prismctl job cancel j; wait $!; grep '1 task restarted' said
 }
 
 #[test]
+#[long]
 fn a_retried_group_member_is_awaited_again() {
     Server::start().bash(
         r#"
@@ -247,6 +260,7 @@ prismctl job cancel a; ends 1 wait $!; same "$(grep -c CANCELLED list)" 2; prism
 }
 
 #[test]
+#[long]
 fn a_retry_does_not_wait_for_newer_jobs() {
     Server::start().bash(
         r#"
@@ -259,6 +273,7 @@ prismctl job retry report; prismctl job wait report --time-limit 60s
 }
 
 #[test]
+#[long]
 fn a_timed_out_wait_lists_the_state_of_every_job() {
     Server::start().bash(
         r#"
@@ -269,6 +284,7 @@ ends 124 prismctl job wait slow bad --time-limit 1s -o csv > list; grep bad.*FAI
 }
 
 #[test]
+#[long]
 fn no_task_starts_after_max_failures_is_exceeded() {
     Server::start().bash(
         r#"
@@ -280,6 +296,7 @@ same "$(prismctl job results j -o ndjson | grep -c '"exit_code"\|"signal"')" 10
 }
 
 #[test]
+#[long]
 fn bulk_operations_print_one_document() {
     Server::start().bash(
         r#"
@@ -304,6 +321,7 @@ other=$(once team); test "$other" != "$first"
 }
 
 #[test]
+#[long]
 fn an_ignored_python_shebang_causes_a_warning() {
     Server::start().bash(
         r#"
@@ -314,6 +332,7 @@ prismctl job submit fit.py 2>&1 | grep 'not by /opt/env/bin/python'
 }
 
 #[test]
+#[long]
 fn cancelled_later_steps_do_not_block_the_next_round() {
     Server::start().place.bash(r#"step() { prismctl job submit --cpu 100m --memory 32Mi --group night --name "$@"; }
 for code in 1 0 1 0; do
@@ -323,6 +342,7 @@ done"#);
 }
 
 #[test]
+#[long]
 fn a_group_wait_includes_jobs_added_while_waiting() {
     Server::start().place.bash(r#"step() { prismctl job submit --cpu 100m --memory 32Mi --group all --name "$@"; }
 step over --wait -- true; step first -- sleep 600
@@ -330,6 +350,7 @@ ends 1 prismctl job wait --group all -o ndjson | { read -r _; step late -- true;
 }
 
 #[test]
+#[long]
 fn a_closed_stdout_does_not_mask_a_failure() {
     Server::start().place.bash(r#"unread() { prismctl "$@" < /dev/null | true; return "${PIPESTATUS[0]}"; }
 ends 1 unread run --name bad --array 2 --cpu 100m -- false; ends 1 unread job wait bad
@@ -337,12 +358,14 @@ ends 1 unread job submit --wait --cpu 100m -- false; ends 0 unread run --array 2
 }
 
 #[test]
+#[long]
 fn followed_results_include_successful_retries() {
     Server::start().place.bash(r#"prismctl job submit --name two --array 2 --cpu 100m --memory 32Mi -- '[ {index} = 0 ] || sleep 600; [ $PRISM_TASK_ATTEMPT = 2 ]'
 prismctl job results two --follow -o ndjson | { grep -m 1 FAILED; prismctl job retry two; grep -m 1 COMPLETED; prismctl job cancel two; }"#);
 }
 
 #[test]
+#[long]
 fn a_retry_names_the_later_steps_that_stay_cancelled() {
     Server::start().bash(
         r#"prismctl job submit --name a -- false

@@ -4,12 +4,13 @@ use std::io::Read;
 use std::process::Stdio;
 
 use prism_e2e::{Server, TIMEOUT, TestEnv, until};
-use prism_test_kit::assert_contains;
+use prism_test_kit::{assert_contains, long};
 use rustix::process::Signal;
 
 use super::SMALL;
 
 #[test]
+#[long]
 fn group_dependencies_behave_the_same_locally_and_on_a_server() {
     let (local, server) = (TestEnv::new(), Server::start());
     for env in [&local, &server.place] {
@@ -39,6 +40,7 @@ fn group_dependencies_behave_the_same_locally_and_on_a_server() {
 }
 
 #[test]
+#[long]
 fn single_instance_runs_are_serialized_regardless_of_env() {
     let env = TestEnv::new();
     std::fs::create_dir(env.work().join("out")).expect("a folder is made");
@@ -67,6 +69,7 @@ fn single_instance_runs_are_serialized_regardless_of_env() {
 }
 
 #[test]
+#[long]
 fn one_command_can_await_or_cancel_several_local_runs() {
     let env = TestEnv::new();
     let runs = ["one", "two", "three"].map(|name| {
@@ -106,6 +109,7 @@ fn concurrent_new_runs_create_separate_jobs() {
 }
 
 #[test]
+#[long]
 fn a_failed_run_is_not_resumed_after_its_dependency_reran() {
     let (local, server) = (TestEnv::new(), Server::start());
     for env in [&local, &server.place] {
@@ -124,6 +128,7 @@ fn a_failed_run_is_not_resumed_after_its_dependency_reran() {
 }
 
 #[test]
+#[long]
 fn a_queued_run_can_be_listed_and_cancelled() {
     let env = TestEnv::new();
     let text = format!("job: sync\nsingle_instance: true\ncommand: sleep 600\n{SMALL}");
@@ -144,6 +149,7 @@ fn a_queued_run_can_be_listed_and_cancelled() {
 }
 
 #[test]
+#[long]
 fn a_log_open_in_a_pager_does_not_block_new_runs() {
     let env = TestEnv::new();
     let text = format!("job: night\nsingle_instance: true\ncommand: seq 300000\n{SMALL}");
@@ -163,6 +169,7 @@ fn a_log_open_in_a_pager_does_not_block_new_runs() {
 }
 
 #[test]
+#[long]
 fn suspended_paused_and_interrupted_runs_are_recoverable() {
     let env = TestEnv::new();
     let prepare = |line: &str| {
@@ -203,6 +210,7 @@ fn suspended_paused_and_interrupted_runs_are_recoverable() {
 }
 
 #[test]
+#[long]
 fn a_slow_follower_keeps_reading_after_the_run_finishes() {
     let env = TestEnv::new();
     std::fs::create_dir(env.work().join("out")).expect("a folder is made");
@@ -237,6 +245,7 @@ fn raising_memory_keeps_completed_tasks_on_repeated_runs() {
 }
 
 #[test]
+#[long]
 fn an_interrupted_run_does_not_resume_alongside_its_replacement() {
     let env = TestEnv::new();
     std::fs::create_dir(env.work().join("out")).expect("a folder is made");

@@ -1,7 +1,7 @@
 //! Tests describing jobs on the command line and submitting unmodified scripts.
 
 use prism_e2e::{Server, TestEnv};
-use prism_test_kit::assert_contains;
+use prism_test_kit::{assert_contains, long};
 
 use super::SMALL;
 
@@ -27,6 +27,7 @@ fn a_flag_overrides_job_and_task_settings() {
 }
 
 #[test]
+#[long]
 fn a_script_can_be_submitted_unmodified() {
     let server = Server::start();
     let script = "#!/bin/bash\n#SBATCH --array=1-10%2\necho \"$WHO $PRISM_TASK_INDEX: $*\"\n";
@@ -58,6 +59,7 @@ fn a_script_can_be_submitted_unmodified() {
 }
 
 #[test]
+#[long]
 fn a_shell_command_needs_no_explicit_shell() {
     let server = Server::start();
     let small = ["job", "submit", "--cpu", "100m", "--memory", "32Mi"];
@@ -76,6 +78,7 @@ fn a_shell_command_needs_no_explicit_shell() {
 }
 
 #[test]
+#[long]
 fn an_import_error_hints_at_the_active_virtualenv() {
     let env = TestEnv::new();
     env.write("fit.py", "import a_package_of_mine\n");
@@ -88,6 +91,7 @@ fn an_import_error_hints_at_the_active_virtualenv() {
 }
 
 #[test]
+#[long]
 fn a_submission_that_runs_nothing_says_so() {
     let server = Server::start();
     let submit = |args: &[&str]| submit_small(&server, args);
@@ -121,6 +125,7 @@ fn a_chain_can_be_retried_in_any_argument_order() {
 }
 
 #[test]
+#[long]
 fn a_task_cancelled_between_attempts_reports_its_last_failure() {
     let server = Server::start();
     let text = format!("job: flaky\nretries: 50\ncommand: 'echo no database >&2; exit 1'\n{SMALL}");
@@ -146,6 +151,7 @@ fn after_covers_the_whole_group_when_its_jobs_share_its_name() {
 }
 
 #[test]
+#[long]
 fn output_of_a_cancelled_task_is_reported_as_partial() {
     let server = Server::start();
     let text = format!("job: slow\ncommand: 'echo half; sleep 600'\n{SMALL}");
@@ -161,6 +167,7 @@ fn output_of_a_cancelled_task_is_reported_as_partial() {
 }
 
 #[test]
+#[long]
 fn a_rejected_wait_reports_that_the_job_was_submitted() {
     Server::start().bash(
         r#"
@@ -173,6 +180,7 @@ grep '; job .* is submitted' said; ends 1 grep 'nothing was' said; grep PRISM_TO
 }
 
 #[test]
+#[long]
 fn warns_when_a_job_is_too_large_for_a_cordoned_node() {
     prism_e2e::Server::start().bash(
         r#"
@@ -182,6 +190,7 @@ prismctl job submit --queue --cpu 999 -- true 2>&1 | grep 'has only .* (cordoned
 }
 
 #[test]
+#[long]
 fn a_mistyped_namespace_is_reported_in_every_format() {
     Server::start().bash(
         r#"for list in 'job ls -o '{table,json,yaml,ndjson,csv} {secret,webhook,sandbox}' ls -o json' events; do
@@ -193,6 +202,7 @@ prismctl --namespace default job ls -o json 2> said; test ! -s said"#,
 }
 
 #[test]
+#[long]
 fn cancelled_tasks_are_not_counted_as_done() {
     Server::start().bash(
         r#"prismctl job submit --name a --array 50 -- sleep 600; prismctl job cancel a

@@ -1,12 +1,13 @@
 //! Tests leftover task processes, operations on individual tasks, and attributing reasons to tasks.
 
 use prism_e2e::{Server, TestEnv};
-use prism_test_kit::assert_contains;
+use prism_test_kit::{assert_contains, long};
 use serde_json::json;
 
 use super::{SMALL, submit_and_wait};
 
 #[test]
+#[long]
 fn background_processes_get_a_grace_period_and_are_then_reported() {
     let server = Server::start();
     let text = "job: folds\ncommand: |\n  (sleep 1; echo 'fold 1') &\n  echo begun";
@@ -27,6 +28,7 @@ fn background_processes_get_a_grace_period_and_are_then_reported() {
 }
 
 #[test]
+#[long]
 fn a_single_task_can_be_listed_cancelled_and_retried() {
     let server = Server::start();
     let text = format!(
@@ -53,6 +55,7 @@ fn a_single_task_can_be_listed_cancelled_and_retried() {
 }
 
 #[test]
+#[long]
 fn the_failure_reason_ignores_tasks_that_recovered() {
     let server = Server::start();
     let text = "job: days\narray: 2\nretries: 1\nbackoff: {initial: 100ms}\ncommand: |
@@ -69,6 +72,7 @@ fn the_failure_reason_ignores_tasks_that_recovered() {
 }
 
 #[test]
+#[long]
 fn a_group_dependency_fails_until_every_failed_job_is_rerun() {
     let server = Server::start();
     let load = |name: &str, program: &str, exit_code: i32| {
@@ -90,6 +94,7 @@ fn a_group_dependency_fails_until_every_failed_job_is_rerun() {
 }
 
 #[test]
+#[long]
 fn after_any_accepts_a_failed_dependency() {
     let server = Server::start();
     submit_and_wait(&server, "job: load\ncommand: sleep 1; exit 1").expect(1);
@@ -108,6 +113,7 @@ fn after_any_accepts_a_failed_dependency() {
 }
 
 #[test]
+#[long]
 fn cancel_accepts_several_jobs_and_reports_others_with_the_name() {
     let server = Server::start();
     let text = format!("job: train\ncommand: sleep 600\n{SMALL}");
@@ -128,6 +134,7 @@ fn cancel_accepts_several_jobs_and_reports_others_with_the_name() {
 
 /// Under root, task files count against memory and exceed the limit. For an unprivileged user they are on disk.
 #[test]
+#[long]
 fn a_large_file_is_written_in_full_or_fails_with_a_disk_hint() {
     let env = TestEnv::new();
     for resources in ["memory: 32Mi", "memory: 32Mi, disk: 60Mi"] {
@@ -144,6 +151,7 @@ fn a_large_file_is_written_in_full_or_fails_with_a_disk_hint() {
 }
 
 #[test]
+#[long]
 fn cancel_by_name_or_group_handles_many_jobs() {
     let server = Server::start();
     let spec = |name: &str, group: &str| {
@@ -168,6 +176,7 @@ fn cancel_by_name_or_group_handles_many_jobs() {
 }
 
 #[test]
+#[long]
 fn numbers_in_results_keep_their_original_text() {
     let server = Server::start();
     let seed = "243799254704924441050048792905230269161";
@@ -182,6 +191,7 @@ fn numbers_in_results_keep_their_original_text() {
 }
 
 #[test]
+#[long]
 fn the_exit_code_is_shown_with_the_output() {
     let server = Server::start();
     submit_and_wait(&server, "job: count\ncommand: 'echo 0; exit 3'\n").expect(1);
@@ -216,6 +226,7 @@ fn a_custom_path_still_finds_the_shell_and_explains_missing_programs() {
 }
 
 #[test]
+#[long]
 fn an_item_is_not_split_in_assignments_or_redirections() {
     let env = prism_e2e::TestEnv::new();
     env.write("list", "a echo b\n");
@@ -227,6 +238,7 @@ fn an_item_is_not_split_in_assignments_or_redirections() {
 }
 
 #[test]
+#[long]
 fn an_item_is_not_split_after_a_command_substitution() {
     let env = TestEnv::new();
     env.write("list", "a b\n");
@@ -264,6 +276,7 @@ fn a_task_range_matches_numeric_task_names() {
 }
 
 #[test]
+#[long]
 fn an_error_on_stdout_outranks_a_warning_on_stderr() {
     let server = Server::start();
     let text = "job: ages\ncommand: |
@@ -274,6 +287,7 @@ fn an_error_on_stdout_outranks_a_warning_on_stderr() {
 }
 
 #[test]
+#[long]
 fn a_volume_is_also_mounted_at_its_relative_path() {
     let env = TestEnv::new();
     let dir = env.work().join("results/one");
@@ -307,6 +321,7 @@ command: |
 }
 
 #[test]
+#[long]
 fn warns_about_crlf_in_an_uploaded_script() {
     let env = TestEnv::new();
     env.write("settings.sh", "WORD=fruit\r\n");
@@ -322,6 +337,7 @@ fn warns_about_crlf_in_an_uploaded_script() {
 }
 
 #[test]
+#[long]
 fn an_empty_job_name_is_reported() {
     let server = Server::start();
     let output = server.ctl(&["job", "wait", ""]).expect(1).stderr;

@@ -1,6 +1,9 @@
 //! Tests that `run` keeps a result that it could not write.
 
 use prism_e2e::{Server, TestEnv};
+use prism_test_kit::every_test;
+
+every_test!(long);
 
 const WRITE_FAILS: &str = r#"
 echo '{job: a, command: "echo 1 > model", outputs: [model]}' > a.yaml

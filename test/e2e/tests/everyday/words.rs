@@ -1,11 +1,12 @@
 //! Tests that items, scripts and directories mean the same as in a shell, or that the difference is reported.
 
 use prism_e2e::{Server, TestEnv};
-use prism_test_kit::assert_contains;
+use prism_test_kit::{assert_contains, long};
 
 use super::submit_and_wait;
 
 #[test]
+#[long]
 fn an_item_is_escaped_for_nested_shells() {
     let env = TestEnv::new();
     let item = r#"R&D's "$2026" `x` \n;"#;
@@ -26,6 +27,7 @@ fn an_item_is_escaped_for_nested_shells() {
 }
 
 #[test]
+#[long]
 fn an_item_that_is_a_whole_nested_script_runs_as_a_command() {
     let env = TestEnv::new();
     env.write("list", "echo a | tr a b\n");
@@ -44,6 +46,7 @@ fn a_shebang_selects_the_shell_for_a_command() {
 }
 
 #[test]
+#[long]
 fn warns_about_syntax_from_other_tools() {
     let env = TestEnv::new();
     env.write("list", "a.csv\n");
@@ -58,6 +61,7 @@ fn warns_about_syntax_from_other_tools() {
 }
 
 #[test]
+#[long]
 fn volumes_with_the_same_base_name_keep_their_paths() {
     let env = TestEnv::new();
     for dir in ["data", "results/data", "train/images", "test/images"] {
@@ -77,6 +81,7 @@ fn volumes_with_the_same_base_name_keep_their_paths() {
 }
 
 #[test]
+#[long]
 fn json_embedded_in_text_is_reported_as_ignored() {
     let server = Server::start();
     let text =
@@ -87,6 +92,7 @@ fn json_embedded_in_text_is_reported_as_ignored() {
 }
 
 #[test]
+#[long]
 fn apostrophes_in_an_item_are_preserved() {
     let env = TestEnv::new();
     env.write("list", "5'UTR_3'UTR.fa\n");
@@ -97,6 +103,7 @@ fn apostrophes_in_an_item_are_preserved() {
 }
 
 #[test]
+#[long]
 fn warns_about_bash_only_syntax() {
     let env = TestEnv::new();
     env.write("list", "echo '&>'\ntrue &> log\n");
@@ -107,6 +114,7 @@ fn warns_about_bash_only_syntax() {
 }
 
 #[test]
+#[long]
 fn individually_uploaded_files_keep_their_mtimes() {
     let env = TestEnv::new();
     env.write("source", "");
@@ -120,6 +128,7 @@ fn individually_uploaded_files_keep_their_mtimes() {
 }
 
 #[test]
+#[long]
 fn a_symlink_out_of_a_volume_suggests_a_working_mount() {
     let env = TestEnv::new();
     for dir in ["data/day", "store"] {
@@ -147,6 +156,7 @@ fn a_symlink_out_of_a_volume_suggests_a_working_mount() {
 }
 
 #[test]
+#[long]
 fn tasks_have_distinct_pids() {
     let env = TestEnv::new();
     let line = ["run", "--array", "20", "--", "echo $$; sh -c 'echo $$'"];
@@ -157,6 +167,7 @@ fn tasks_have_distinct_pids() {
 }
 
 #[test]
+#[long]
 fn command_items_inside_a_longer_command_suggest_eval() {
     let env = TestEnv::new();
     env.write("list", "echo \"a  b\" | tr a c\n");
@@ -174,6 +185,7 @@ fn command_items_inside_a_longer_command_suggest_eval() {
 }
 
 #[test]
+#[long]
 fn tmpdir_exists_and_an_unset_user_variable_causes_a_hint() {
     let line = "test -d \"$TMPDIR\" && echo \"[$USER]\"";
     let result = TestEnv::new().ctl(&["run", "--", line]).expect(0);
@@ -182,6 +194,7 @@ fn tmpdir_exists_and_an_unset_user_variable_causes_a_hint() {
 }
 
 #[test]
+#[long]
 fn combined_logs_report_failed_tasks() {
     let env = TestEnv::new();
     env.ctl(&["run", "--array", "2", "--", "echo part; exit {index}"]);
@@ -191,6 +204,7 @@ fn combined_logs_report_failed_tasks() {
 }
 
 #[test]
+#[long]
 fn warns_when_a_program_uses_index_as_its_own_placeholder() {
     let env = TestEnv::new();
     let code = "for index in 'ab': print(f'{index}')";
@@ -207,6 +221,7 @@ fn warns_when_a_program_uses_index_as_its_own_placeholder() {
 }
 
 #[test]
+#[long]
 fn a_command_list_given_as_a_job_file_gets_a_usage_hint() {
     let env = TestEnv::new();
     env.write("lines", "echo {1..2}\n");
@@ -218,6 +233,7 @@ fn a_command_list_given_as_a_job_file_gets_a_usage_hint() {
 }
 
 #[test]
+#[long]
 fn a_queued_job_names_its_pending_dependency() {
     let server = Server::start();
     let submit = |line: &str| server.ctl(&Vec::from_iter(line.split(' '))).expect(0);
@@ -230,12 +246,14 @@ fn a_queued_job_names_its_pending_dependency() {
 }
 
 #[test]
+#[long]
 fn a_volume_is_also_mounted_at_a_symlinked_path_in_the_command() {
     TestEnv::new().bash(r#"mkdir -p disk/out; ln -s disk project; cd project
 prismctl run --volume out -- "mkdir -p $PWD/out; echo kept > $PWD/out/a"; same "$(cat out/a)" kept"#);
 }
 
 #[test]
+#[long]
 fn a_read_only_volume_inside_a_writable_one_stays_read_only() {
     TestEnv::new().bash(r#"mkdir -p data/raw; echo original > data/raw/a
 for order in 'data --volume data/raw:ro' 'data/raw:ro --volume data'; do
@@ -245,6 +263,7 @@ done"#);
 }
 
 #[test]
+#[long]
 fn warns_that_a_private_umask_does_not_apply_on_the_server() {
     Server::start().place.bash(
         r#"mkdir out
@@ -255,6 +274,7 @@ umask 077; same "$(said 'date > out/a')" 1; same "$(said 'umask 77; date > out/a
 }
 
 #[test]
+#[long]
 fn logs_of_a_failed_task_include_the_reason() {
     Server::start().place.bash(r#"ends 3 prismctl job submit --name cut --array 2 -w --time-limit 2s -- 'echo half; sleep {index}00'
 same "$(prismctl job logs cut.1 2>said)" half; grep 'task 1 is FAILED: timeout' said
@@ -262,6 +282,7 @@ same "$(prismctl job logs cut.0 2>&1)" half"#);
 }
 
 #[test]
+#[long]
 fn an_error_is_still_reported_after_a_hundred_others() {
     Server::start().place.bash(r#"echo '{job: many, array: 110, retries: 1, backoff: {initial: 1h, max: 1h}, concurrency: 1, command: "cat lock-{index}"}' >many.yaml
 prismctl job submit many.yaml
@@ -270,6 +291,7 @@ grep 'lock-109: No such file' said"#);
 }
 
 #[test]
+#[long]
 fn a_cancel_hides_neither_an_earlier_error_nor_a_kill() {
     Server::start().place.bash(
         r#"ends 1 prismctl job submit --name a -w -- python3 -c 1/0
@@ -283,6 +305,7 @@ prismctl job results b | grep 'grace.*epoch=1'"#,
 }
 
 #[test]
+#[long]
 fn warns_that_the_home_of_an_unsandboxed_task_is_temporary() {
     TestEnv::new().bash(
         r#"prismctl run --isolation none -- 'mkdir ~/archive; echo saved' 2>said
@@ -291,17 +314,20 @@ grep '~/archive is in the task.s temporary home.*--env HOME' said; grep 'are del
 }
 
 #[test]
+#[long]
 fn a_glob_passed_to_map_is_rejected() {
     TestEnv::new().bash(r#"echo 'echo ran' | tee a.sh b.sh
 same "$(prismctl run --map *.sh -- bash -n {item} 2>said || echo $?)" 2; grep 'one file with a list' said"#);
 }
 
 #[test]
+#[long]
 fn warns_when_items_are_local_files_that_tasks_cannot_see() {
     TestEnv::new().bash(r#"touch a.tmp; echo a.tmp | prismctl run --map - -- rm -f {item} 2>said; grep 'a.tmp are local files' said"#);
 }
 
 #[test]
+#[long]
 fn a_signal_reaches_a_command_whose_reader_pauses() {
     Server::start().place.bash(r#"sb create --name box; mkfifo out; exec 3<>out
 prismctl sandbox exec box -- sh -c 'trap "touch ended; exit" TERM; seq 100000; sleep 1; touch begun; sleep 100 & wait' >out 3<&- &
@@ -315,6 +341,7 @@ fn warns_when_yaml_folds_a_command_into_a_comment() {
 }
 
 #[test]
+#[long]
 fn a_task_of_an_interrupted_run_is_explained() {
     TestEnv::new().bash(
         r#"prismctl run --name e --array 2 --concurrency 1 -- 'sleep {index}00; cat lock' &
@@ -325,6 +352,7 @@ prismctl explain e | grep 'was interrupted.*lock: No such file'; prismctl explai
 }
 
 #[test]
+#[long]
 fn warns_when_a_command_assumes_it_runs_on_the_host() {
     TestEnv::new().bash(r#"mkdir share
 same "$(prismctl run --volume share -- find share -nouser 2>said || echo $?)" 2; grep /etc/passwd:ro said
@@ -334,6 +362,7 @@ grep "the host's is mounted at /work/tmp" said; grep 'every volume is a mount po
 }
 
 #[test]
+#[long]
 fn a_run_with_blocked_stdout_still_handles_signals() {
     TestEnv::new().bash(
         r#"mkfifo out; exec 3<>out; mkdir v
@@ -343,6 +372,7 @@ soon test -e v/begun; kill $!; soon test ! -e /proc/$!"#,
 }
 
 #[test]
+#[long]
 fn dev_shm_is_a_real_directory() {
     TestEnv::new().bash(r#"for disk in 0 8Mi; do same "$(prismctl run --disk $disk -- 'touch /dev/shm/x; find /dev/shm -name x')" /dev/shm/x; done"#);
 }
@@ -353,11 +383,13 @@ fn warns_when_a_sqlite_file_is_mounted_without_its_wal() {
 }
 
 #[test]
+#[long]
 fn exponents_are_valid_in_every_yaml_version() {
     TestEnv::new().bash(r#"prismctl run --name a -- echo '{"x": 1e-8}'; prismctl job results a -o yaml | grep 'x: 1.0e-8'"#);
 }
 
 #[test]
+#[long]
 fn items_are_escaped_across_line_continuations() {
     TestEnv::new().bash(r#"echo 'a; echo RAN' >list
 for line in 'true && @ f={item} && echo "$f"' 'true > @ {item}; ls' 'bash @ -c @"echo {item}"' 'if true; then@ f={item}; fi; echo "$f"'; do
@@ -366,6 +398,7 @@ done"#);
 }
 
 #[test]
+#[long]
 fn map_in_a_job_file_is_parsed_like_the_flag() {
     Server::start().bash(
         r#"printf 'job: f\nmap: list\ncommand: echo "{item}"\n' >j.yaml
@@ -375,6 +408,7 @@ printf 'a\nb\0c\0' >list; prismctl job submit -w j.yaml; same "$(prismctl job lo
 }
 
 #[test]
+#[long]
 fn a_utf16_list_is_not_parsed_as_nul_separated() {
     TestEnv::new().bash(r#"printf 'job: f\nmap: list\ncommand: echo "{item}"\n' >j.yaml; printf 'a\0b\0\n\0c\0\n\0' >list
 fails NUL prismctl run j.yaml; fails NUL prismctl run --map list -- echo {item}"#);

@@ -1,9 +1,12 @@
 //! Tests that the ordinary commands work for a job on another cluster.
 
 use prism_e2e::{TIMEOUT, until};
+use prism_test_kit::every_test;
 use serde_json::json;
 
 use super::{Sites, cordon, get, items};
+
+every_test!(long);
 
 #[test]
 fn a_run_follows_its_job_when_it_overflows() {

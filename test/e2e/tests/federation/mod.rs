@@ -9,9 +9,12 @@ mod relay;
 mod services;
 
 use prism_e2e::{Response, Server, until};
+use prism_test_kit::every_test;
 use serde_json::{Value, json};
 
 use relay::Relay;
+
+every_test!(group(cluster));
 
 /// Two clusters. `home` knows `other` as `b`.
 struct Sites {

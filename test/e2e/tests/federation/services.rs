@@ -1,10 +1,13 @@
 //! Tests workloads and stacks that run on the other cluster.
 
 use prism_e2e::{Output, Server, until};
-use prism_test_kit::assert_contains;
+use prism_test_kit::{assert_contains, every_test};
 use serde_json::json;
 
 use super::{Sites, get, items, put_cluster, token};
+use crate::stacks::TINY_IMAGE;
+
+every_test!(long);
 
 const THERE: &str = "workloads/web?namespace=guests";
 
@@ -302,10 +305,7 @@ fn a_stack_runs_there_with_its_binds() {
         other,
         link: _link,
     } = Sites::start();
-    other.bash(concat!(
-        "start_server() { :; }\n",
-        include_str!("../stacks/binds.sh")
-    ));
+    other.bash(&format!("start_server() {{ :; }}\n{TINY_IMAGE}"));
     let compose = "services: {web: {image: tiny, command: [sh, -c, 'cat /page; exec sleep 600'], stop_grace_period: 1s, volumes: ['./page:/page:ro']}}";
     home.place.write("compose.yaml", compose);
     for (page, flags) in [("first", &["--cluster=b"][..]), ("second", &[])] {

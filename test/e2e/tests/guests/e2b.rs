@@ -1,8 +1,12 @@
 //! Tests the E2B API on microVMs.
 
+use prism_test_kit::{long, needs};
+
 use crate::e2b::{bash, pytest};
 
 #[test]
+#[long]
+#[needs(e2b)]
 fn copies_keep_memory_where_possible() {
     let flags = [
         "--e2b-isolation=microvm",

@@ -1,6 +1,7 @@
 //! Tests forks and memory snapshots of microVM sandboxes.
 
 use prism_e2e::{Server, TestEnv};
+use prism_test_kit::long;
 
 use super::{MICROVM, microvm_script, with_busybox};
 
@@ -29,12 +30,14 @@ fn five_forks_draw_five_different_uuids() {
 }
 
 #[test]
+#[long]
 fn forks_share_uuids_without_reseeding() {
     // On a busy host, the forks may run long enough to reseed themselves.
     assert!((0..3).any(|_| distinct_uuids("node.microvm.reseed=eio") < 5));
 }
 
 #[test]
+#[long]
 fn a_fork_keeps_processes_and_files_and_then_diverges() {
     with_busybox(
         r#"create_box; guest box 'echo before | tee f /dev/shm/f; sleep 600 &'; sleeper=$(guest box 'pidof sleep')
@@ -46,6 +49,7 @@ same "$(guest "$(sb fork $fork)" 'cat f' | xargs)" 'before fork'"#,
 }
 
 #[test]
+#[long]
 fn a_fork_keeps_a_detached_command_running() {
     with_busybox(
         r#"create_box; sb exec -d box -- sh -c 'touch up; until [ -e go ]; do echo waiting; sleep 0.2; done; touch finished'
@@ -55,6 +59,7 @@ guest $fork 'touch go'; soon guest $fork 'test -e finished'; guest box 'test ! -
 }
 
 #[test]
+#[long]
 fn a_memory_snapshot_starts_with_the_current_time() {
     with_busybox(
         r#"create_box; guest box 'sleep 600 &'; sb snapshot box --memory --name base; sb rm box; sleep 4
@@ -63,6 +68,7 @@ prismctl sandbox create --name box --snapshot base; clock_is_right box; guest bo
 }
 
 #[test]
+#[long]
 fn a_cold_boot_keeps_only_the_files() {
     with_busybox(
         r#"create_box; guest box 'echo kept > f; sleep 600 &'; sb snapshot box --memory --name base
@@ -72,6 +78,7 @@ sb create --name cold --snapshot base --memory 192Mi --cold-boot; guest cold 'gr
 }
 
 #[test]
+#[long]
 fn virtiofs_prevents_memory_snapshots() {
     with_busybox(
         r#"mkdir data; create_box --volume data:/data; sb create --name on-host
@@ -84,6 +91,7 @@ lacks base sb snapshot --ls; same "$(sb ls | grep -c RUNNING)" 2"#,
 }
 
 #[test]
+#[long]
 fn each_fork_has_its_own_host_name() {
     with_busybox(
         r#"create_box; forks=$(sb fork box --count 2); same "$(distinct hostname box $forks)" 3"#,
@@ -91,6 +99,7 @@ fn each_fork_has_its_own_host_name() {
 }
 
 #[test]
+#[long]
 fn a_fork_leaves_running_commands_attached_to_the_original() {
     with_busybox(
         r#"create_box --monitor qemu; guest box 'mkfifo go'

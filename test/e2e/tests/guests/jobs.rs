@@ -1,6 +1,7 @@
 //! Tests jobs, sweeps and local runs with `isolation: microvm`.
 
 use prism_e2e::{TestEnv, until};
+use prism_test_kit::long;
 
 use super::{microvm_script, start_server, with_busybox};
 
@@ -16,6 +17,7 @@ prismctl job files it -d got; cmp numbers got/out/numbers; is_guest_boot_id "$(<
 }
 
 #[test]
+#[long]
 fn a_task_reports_its_exit_code_or_signal() {
     with_busybox(
         r#"ends 1 job 'command: exit 137'; result_has reason exit_code; result_has exit_code 137
@@ -25,6 +27,7 @@ fails no-such-program job 'command: [no-such-program]'"#,
 }
 
 #[test]
+#[long]
 fn a_task_times_out_and_keeps_its_outputs() {
     with_busybox(
         r#"ends 1 job 'timeout: 30s, outputs: {paths: [f], on_failure: true}, command: "echo partial > f; sleep 600"'
@@ -33,6 +36,7 @@ result_has reason timeout; prismctl job files it -d got; same "$(< got/f)" parti
 }
 
 #[test]
+#[long]
 fn a_task_that_exhausts_the_guests_memory_fails_even_if_it_exits_with_zero() {
     with_busybox(
         r#"ends 1 job 'command: "dd if=/dev/zero of=/dev/null bs=50M count=9999 & dd if=/dev/zero of=/dev/null bs=50M count=9999 & wait -n; true"'
@@ -41,6 +45,7 @@ result_has reason out_of_memory"#,
 }
 
 #[test]
+#[long]
 fn a_task_survives_a_daemon_crash() {
     let mut server = start_server(&["--allow-plain"]);
     server.bash(&microvm_script(
@@ -57,6 +62,7 @@ soon test -s data/starts"#,
 }
 
 #[test]
+#[long]
 fn each_trial_of_a_sweep_has_its_own_guest() {
     with_busybox(
         r#"cat > trial.sh <<END
@@ -71,6 +77,7 @@ same "$(for n in 0 1 2; do field completed.$n.result.boot < sweep; done | sort -
 }
 
 #[test]
+#[long]
 fn a_local_run_needs_no_server() {
     let place = TestEnv::new();
     place.bash(&microvm_script(

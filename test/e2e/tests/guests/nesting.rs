@@ -1,6 +1,10 @@
 //! Tests whether a microVM's CPU offers hardware virtualisation.
 
+use prism_test_kit::every_test;
+
 use super::{microvm_script, start_server, with_busybox};
+
+every_test!(long);
 
 #[test]
 fn a_microvm_sees_no_vmx_or_svm() {

@@ -1,5 +1,7 @@
 //! Tests pausing and resuming microVM sandboxes.
 
+use prism_test_kit::long;
+
 use super::{microvm_script, start_server, with_busybox};
 
 #[test]
@@ -15,6 +17,7 @@ sb resume box; clock_is_right box; box_has paused false; soon ends 1 cmp before 
 }
 
 #[test]
+#[long]
 fn a_pause_survives_a_daemon_crash() {
     let mut server = start_server(&[]);
     server.bash(&microvm_script(
@@ -28,6 +31,7 @@ fn a_pause_survives_a_daemon_crash() {
 }
 
 #[test]
+#[long]
 fn a_paused_sandbox_can_be_forked_and_stopped() {
     with_busybox(
         r#"create_box; guest box 'echo kept > f'; sb pause box

@@ -15,7 +15,11 @@ mod pauses;
 #[path = "../sandboxes/ports.rs"]
 mod ports;
 
+use prism_test_kit::every_test;
+
 use super::MICROVM as ISOLATION;
+
+every_test!(long);
 
 fn with_box(lines: &str) -> prism_e2e::Server {
     ISOLATION.with_box(lines)

@@ -1,6 +1,7 @@
 //! Tests the operator's side of microVMs: `doctor`, emulation, namespaces and ordinary accounts.
 
 use prism_e2e::{TIMEOUT, TestEnv};
+use prism_test_kit::{long, needs};
 use serde_json::Value;
 
 use super::{GUESTS, microvm_script, with_busybox};
@@ -49,6 +50,7 @@ fn doctor_names_a_missing_kernel() {
 
 /// The private `/dev` has no `kvm`.
 #[test]
+#[needs(iproute2)]
 fn microvm_work_is_refused_without_kvm_unless_emulation_is_allowed() {
     let lines = r#"unset PRISM_ALLOW_EMULATION
 fails PRISM_ALLOW_EMULATION prismctl run --isolation microvm -- true
@@ -71,6 +73,8 @@ prismctl namespace set default --require-microvm=false; sb start old"#,
 }
 
 #[test]
+#[long]
+#[needs(namespaces)]
 fn an_ordinary_account_forks_sandboxes_and_runs_jobs() {
     let lines = r#"first; export XDG_CONFIG_HOME=$PWD/s1; healthy s1 s1; load_busybox
 create_box; box_has guest.emulated true; guest box 'touch f; chown 1234 f'

@@ -1,8 +1,12 @@
 //! Tests `kind: microvm` workloads, each in its own network namespace.
 
+use prism_test_kit::{every_test, long, needs};
+
 use super::microvm_script;
 use crate::attachments::{AS_ROOT, AS_USER, on_machine_as};
 use crate::services::{HELPERS, SHUTDOWN};
+
+every_test!(needs(curl, iproute2, openssl));
 
 fn with_service(account: &str, lines: &str) {
     let lines = [HELPERS, include_str!("service.sh"), lines, SHUTDOWN].concat();
@@ -25,6 +29,7 @@ same "$(grep -rsl --exclude='*.ext4' open-sesame s1)" ''
 wl rm web; soon lacks . find s1 -name disk.ext4"#;
 
 #[test]
+#[long]
 fn a_service_survives_a_daemon_crash() {
     with_service(AS_ROOT, DAEMON_CRASH);
 }
@@ -35,6 +40,8 @@ fn an_ordinary_accounts_service_survives_a_daemon_crash() {
 }
 
 #[test]
+#[long]
+#[needs(procps)]
 fn a_service_restarts_after_its_monitor_is_killed() {
     with_service(
         AS_ROOT,
@@ -46,6 +53,7 @@ soon has instances.0.restarts 1; soon serves v1; says qemu get instances.0.last_
 }
 
 #[test]
+#[long]
 fn an_update_can_switch_to_a_health_command_in_the_guest() {
     with_service(
         AS_ROOT,
@@ -56,6 +64,7 @@ in_web 'touch /dev/shm/sick'; soon has instances.0.restarts 1; soon serves v1"#,
 }
 
 #[test]
+#[long]
 fn forks_have_their_own_identity_and_reach_services() {
     with_service(
         AS_ROOT,
@@ -68,6 +77,7 @@ for sandbox in box $forks; do same "$(guest $sandbox 'wget -qO- web:8000')" v1; 
 }
 
 #[test]
+#[long]
 fn an_update_must_listen_on_the_guests_undeclared_port() {
     with_service(
         AS_ROOT,
@@ -78,6 +88,7 @@ soon says 'no connections on port 9000' wl get web"#,
 }
 
 #[test]
+#[long]
 fn a_shutdown_waits_for_a_guest_and_keeps_its_dependency() {
     with_service(
         AS_ROOT,

@@ -1,8 +1,14 @@
 //! Tests that request bodies are stored unchanged or rejected with an appropriate status.
 
+use prism_test_kit::{every_test, long, needs};
+
 use super::bash;
 
+every_test!(needs(curl));
+
 #[test]
+#[long]
+#[needs(jq)]
 fn body_encodings_are_decoded_or_rejected() {
     bash(
         r#"box; seq 50000 > sent; file='sandboxes/box/files?path=a'
@@ -22,6 +28,8 @@ done"#,
 }
 
 #[test]
+#[long]
+#[needs(jq)]
 fn slow_uploads_complete_without_blocking_other_requests() {
     bash(
         r#"box; head -c 17M /dev/urandom > large
@@ -35,6 +43,7 @@ touch done; wait $live; wait $thin; ask 'sandboxes/box/files?path=thin' | cmp - 
 }
 
 #[test]
+#[long]
 fn a_client_rejected_mid_upload_receives_the_status() {
     bash(
         r#"same "$(node --input-type=module -e 'for (let i = 0; i < 8; i++) for (const token of ["old", process.env.token]) {
@@ -47,6 +56,8 @@ token=old answers 401 jobs -d '{}' -H 'expect: 100-continue' -A Java-http-client
 }
 
 #[test]
+#[long]
+#[needs(jq)]
 fn a_returned_spec_can_be_resubmitted() {
     bash(
         r#"job it 'cat note' '"timeout": "5m", "retries": 2, "files": [{"path": "note", "content": "kept"}],'
@@ -64,6 +75,8 @@ ask jobs/long/submission | answers 201 jobs -d @-; same "$(jq .counts.total answ
 }
 
 #[test]
+#[long]
+#[needs(jq)]
 fn concurrent_updates_are_not_lost() {
     bash(
         r#"prismctl namespace create team
@@ -86,6 +99,8 @@ answers 412 $file -X DELETE -H "if-match: $tag"; answers 412 sandboxes/box -X DE
 }
 
 #[test]
+#[long]
+#[needs(jq)]
 fn idempotency_ignores_field_order() {
     bash(
         r#"box; id() { ask "$2" -f -H "idempotency-key: $1" -d "$3" | jq -e .id; }
@@ -100,6 +115,8 @@ same "$(ask sandboxes/box/execs | jq -c .items)" '[]'"#,
 }
 
 #[test]
+#[long]
+#[needs(jq)]
 fn sandbox_requests_accept_numbers_for_strings() {
     bash(
         r#"box; answers 200 sandboxes/box/timeout -d '{"timeout": 600}'
@@ -108,6 +125,8 @@ same "$(ask 'sandboxes/box/exec?stream=true' -d '{"argv": ["printenv", "N"], "ti
 }
 
 #[test]
+#[long]
+#[needs(jq)]
 fn a_sandbox_on_a_full_node_says_what_it_waits_for() {
     bash(
         r#"all="\"resources\": {\"memory\": $(ask nodes | jq '.items[0].facts.memory_bytes * 0.6 | floor')}"
@@ -119,6 +138,7 @@ ask 'sandboxes/b?wait=5m' > later & answers 200 sandboxes/a -X DELETE; wait $!; 
 }
 
 #[test]
+#[long]
 fn the_etag_of_a_symlink_changes_with_its_target() {
     bash(
         r#"box; inside 'seq 30000 > a; mkdir d; ln -s ../a d/link'; answers 200 'sandboxes/box/files?path=d/link'
@@ -127,6 +147,8 @@ inside 'echo >> a'; answers 200 'sandboxes/box/files?path=d/link' -H "if-none-ma
 }
 
 #[test]
+#[long]
+#[needs(jq)]
 fn node_operations_run_once_per_idempotency_key() {
     bash(
         r#"box; answers 200 sandboxes/box/exec -d '{"id": "a", "argv": ["sleep", 600]}'
@@ -151,6 +173,8 @@ again 201; over it; answers 200 jobs/it -X DELETE; again 404; same "$(jq -r .out
 }
 
 #[test]
+#[long]
+#[needs(jq)]
 fn a_partly_unpacked_archive_reports_an_unknown_outcome() {
     bash(
         r#"box; inside 'mkdir -p b/c'; touch a b
@@ -162,6 +186,7 @@ same "$(ask 'sandboxes/box/entries?path=.' | jq -j '.entries[].name')" ab"#,
 }
 
 #[test]
+#[needs(jq, node)]
 fn a_sweep_survives_a_json_round_trip_with_sorted_keys() {
     bash(
         r#"space='{"z": {"uniform": [0, 1]}, "m": {"choice": [1.0], "when": {"o": "sgd"}}, "o": ["sgd"], "e": [1e-6], "a": [1234567890123456789]}'
@@ -172,6 +197,8 @@ same "$(ask jobs/it/logs) $(ask jobs/it | jq .spec.timeout)" "$first 300500""#,
 }
 
 #[test]
+#[long]
+#[needs(jq)]
 fn a_missing_output_file_is_explained() {
     bash(
         r#"prismctl namespace create team
@@ -183,6 +210,8 @@ job bad 'touch a; false' '"outputs": "a",'; over bad; answers 404 'jobs/bad/file
 }
 
 #[test]
+#[long]
+#[needs(jq)]
 fn a_repeat_without_a_key_matches_only_its_original_target() {
     bash(
         r#"box; old=$(jq -r .id answer); run() { answers $1 "sandboxes/$old/exec?stream=true" -d "{\"id\": \"$2\", \"argv\": [\"true\"]}"; }
@@ -193,6 +222,8 @@ box; answers 200 sandboxes/box -X DELETE; soon answers 404 sandboxes/box -X DELE
 }
 
 #[test]
+#[long]
+#[needs(jq)]
 fn an_exec_key_is_bound_to_its_sandbox_and_survives_a_rejection() {
     bash(
         r#"box; answers 200 sandboxes/box/exec -d '{"id": "taken", "argv": ["false"]}'
@@ -203,6 +234,7 @@ sb rm box; box; run own | grep -xE 'own|applied'; same "$(ask sandboxes/box/exec
 }
 
 #[test]
+#[long]
 fn input_resent_after_a_disconnect_arrives_once() {
     bash(
         r#"box; seq 140000 > input
@@ -216,6 +248,8 @@ inside 'cat got' | cmp - sent"#,
 }
 
 #[test]
+#[long]
+#[needs(jq)]
 fn extend_treats_decimal_and_exponent_forms_as_one_point() {
     bash(
         r#"with() { echo "{\"sweep\": \"it\", \"command\": \"true\", \"space\": {\"x\": [$1]}}"; }
@@ -225,6 +259,8 @@ same "$(ask jobs/it/results | wc -l)" 2"#,
 }
 
 #[test]
+#[long]
+#[needs(api_clients, jq)]
 fn a_request_in_flight_at_shutdown_reports_an_unknown_outcome() {
     bash(
         r#"$tools/bin/python $here/receiver.py & soon test -s url; prismctl webhook set it $(< url) > secret; touch hold

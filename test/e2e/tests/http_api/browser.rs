@@ -1,8 +1,11 @@
 //! Tests cross-origin requests in Chromium.
 
+use prism_test_kit::needs;
+
 use super::bash;
 
 #[test]
+#[needs(chromium, curl, jq)]
 fn an_allowed_origin_can_submit_and_receives_each_event_once() {
     bash(
         r#"port=$(free_port); origin=http://127.0.0.1:$port

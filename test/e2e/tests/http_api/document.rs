@@ -1,5 +1,7 @@
 //! Checks `/openapi.json` against the server using generated clients and a fuzzer.
 
+use prism_test_kit::{long, needs};
+
 use super::{bash, without_network};
 
 /// Generates a client and executes `run` in its directory. `run` must print the final status and
@@ -13,6 +15,8 @@ same "$( ({run}) | xargs)" "COMPLETED 0 1 COMPLETED 7 8""#
 }
 
 #[test]
+#[long]
+#[needs(api_clients, curl)]
 fn a_generated_python_client_works() {
     check_generated_client(
         "python",
@@ -21,6 +25,8 @@ fn a_generated_python_client_works() {
 }
 
 #[test]
+#[long]
+#[needs(api_clients, curl, tsc)]
 fn a_generated_typescript_client_works() {
     check_generated_client(
         "typescript-fetch",
@@ -29,6 +35,8 @@ fn a_generated_typescript_client_works() {
 }
 
 #[test]
+#[long]
+#[needs(api_clients, curl)]
 fn a_generated_rust_client_works() {
     let (cargo, home) = (env!("CARGO"), env!("CARGO_HOME"));
     let network = ["SSL_CERT_FILE", "HTTPS_PROXY", "https_proxy"]
@@ -43,6 +51,7 @@ fn a_generated_rust_client_works() {
 }
 
 #[test]
+#[needs(root, api_clients, iproute2)]
 fn example_requests_are_accepted() {
     // These examples are expected to fail: the test has no archive, registry, Vault, second node (which would hold
     // the repository), remote cluster, revoked token, identity provider or `--serf`.
@@ -53,6 +62,8 @@ $tools/bin/python $here/examples.py | tee /dev/stderr > refused; same "$(cut -d'
 }
 
 #[test]
+#[long]
+#[needs(root, curl, iproute2, jq)]
 fn a_fuzzer_finds_no_undocumented_response() {
     without_network(
         r#"box; answers 200 sandboxes/box/exec -d '{"id": "first", "argv": ["echo"]}'

@@ -1,6 +1,10 @@
 //! Tests list filters, including those that cannot match, and pagination during concurrent changes.
 
+use prism_test_kit::{every_test, long, needs};
+
 use super::bash;
+
+every_test!(needs(curl));
 
 #[test]
 fn python_style_query_values_are_accepted() {
@@ -10,6 +14,8 @@ fn python_style_query_values_are_accepted() {
 }
 
 #[test]
+#[long]
+#[needs(jq)]
 fn impossible_filters_are_rejected_with_a_suggestion() {
     bash(
         r#"job it true '"labels": {"a": 1, "b": 2},'; ask 'jobs?label=a=1,b=2' | jq -e '.items[0]'
@@ -21,6 +27,8 @@ for query in 'label=a!=b' label=a=1,b 'label=a=1&label=a=2' 'state=running&finis
 }
 
 #[test]
+#[long]
+#[needs(jq)]
 fn lists_filter_by_state_and_time_and_paginate_without_gaps() {
     bash(
         r#"for n in 1 2 3 4; do job j$n "exit $((n % 2))"; over j$n; done
@@ -37,6 +45,8 @@ same "$(tac back)" "$(ask 'events?kind=job&kind=task' | jq '.items[].seq')""#,
 }
 
 #[test]
+#[long]
+#[needs(jq)]
 fn deleting_a_running_sandbox_emits_stopped_then_deleted() {
     bash(
         r#"box; answers 200 sandboxes/box -X DELETE

@@ -1,8 +1,13 @@
 //! Tests that streamed responses are correct and complete, including behind nginx.
 
+use prism_test_kit::{every_test, long, needs};
+
 use super::bash;
 
+every_test!(needs(curl, jq));
+
 #[test]
+#[long]
 fn a_retried_task_is_streamed_again() {
     bash(
         r#"job it '[ $PRISM_TASK_INDEX = 1 ] && sleep 600; [ $PRISM_TASK_ATTEMPT = 2 ]' '"array": 2,'
@@ -14,6 +19,8 @@ same "$(jq -sc '.[1:]' lines)" "$(ask 'jobs/it/results?format=json' | jq -c .)""
 }
 
 #[test]
+#[long]
+#[needs(nginx)]
 fn streams_behind_nginx_are_unbuffered_and_fail_on_disconnect() {
     bash(
         r#"proxy; job it 'echo begun; [ $PRISM_TASK_INDEX = 1 ] || sleep 600' '"array": 2,'
@@ -32,6 +39,8 @@ ends 18 wait $events; grep -x 'event: broken' events"#,
 }
 
 #[test]
+#[long]
+#[needs(api_clients, nginx)]
 fn streams_behind_nginx_survive_idle_periods_and_restarts() {
     bash(
         r#"# A night of silence that is twice nginx's limit; then a busy day, with a restart and a crash.
@@ -59,6 +68,8 @@ same "$(cut -sd' ' -f2- events | jq .seq)" "$(ask 'events?subject=day' | jq '.it
 }
 
 #[test]
+#[long]
+#[needs(api_clients)]
 fn results_resume_from_any_event_without_duplicates() {
     bash(
         r#"job it 'sleep 0.0$((PRISM_TASK_INDEX * 7 % 10))' '"array": 600, "concurrency": 12,'
@@ -74,6 +85,7 @@ answers 200 jobs/$first -X DELETE; answers 410 "jobs/it/results?format=sse&last_
 }
 
 #[test]
+#[long]
 fn a_followed_log_continues_across_attempts() {
     bash(
         r#"job it 'printf "$PRISM_TASK_ATTEMPT\303"; sleep 1; printf "\251"; [ $PRISM_TASK_ATTEMPT = 2 ]' '"retries": 1,'
@@ -83,6 +95,7 @@ same "$(data log | jq -j '.text // .status // " "')" "1é 2éCOMPLETED""#,
 }
 
 #[test]
+#[long]
 fn resuming_from_a_removed_event_reports_the_gap() {
     bash(
         r#"job it true; over it; last=$(ask 'events?order=desc&limit=1' | jq '.items[0].seq')
@@ -96,6 +109,7 @@ answers 400 'events?follow=true&since=99999999'"#,
 }
 
 #[test]
+#[long]
 fn a_reader_may_pause_for_longer_than_a_minute() {
     bash(
         r#"job it 'seq 2000000'; over it
@@ -117,6 +131,8 @@ gives x-ndjson application/json jobs/it/results; gives json 'application/json, a
 }
 
 #[test]
+#[long]
+#[needs(nginx)]
 fn prismctl_respects_retry_after() {
     bash(
         r#"proxy 'add_header Retry-After 20 always; access_log asked; return 429; } location /health { return 200;'
@@ -126,6 +142,7 @@ same "$(grep -c /jobs ~/asked)" 2"#,
 }
 
 #[test]
+#[long]
 fn a_resumed_stream_keeps_its_subject_when_the_name_is_reused() {
     bash(
         r#"ids() { ask "$1" | sed -n 's/^id: //p'; }
@@ -143,6 +160,8 @@ sb rm box; box; inside 'echo b'; answers 410 "sandboxes/box/logs?format=sse&last
 }
 
 #[test]
+#[long]
+#[needs(nginx)]
 fn the_log_of_a_queued_task_sends_its_headers_early() {
     bash(
         r#"proxy; job before 'sleep 600'; job it 'echo late' '"after": "any:before",'
@@ -152,6 +171,7 @@ answers 200 jobs/before/cancel -X POST; wait $!; same "$(< log)" late"#,
 }
 
 #[test]
+#[long]
 fn resuming_from_an_event_lost_in_a_restore_is_rejected() {
     bash(
         r#"newest() { ask 'events?order=desc&limit=1' | jq '.items[0].seq'; }
@@ -164,6 +184,8 @@ answers 200 "events?since=$kept"; prismctl events --verify; ask 'events?order=de
 }
 
 #[test]
+#[long]
+#[needs(api_clients)]
 fn line_based_clients_receive_unicode_text_intact() {
     bash(
         r#"job it 'for i in $(seq 20000); do printf "é✅\342\200\250\n"; done'; over it
@@ -175,6 +197,7 @@ for line in requests.get(os.environ["api"] + "/jobs/it/logs?format=sse", headers
 }
 
 #[test]
+#[long]
 fn a_forwarding_server_responds_like_the_leader_even_during_shutdown() {
     bash(
         r#"job it 'echo a; sleep 600'; soon answers 200 jobs/it/logs; port=$(free_port)

@@ -5,6 +5,10 @@
 //! job to finish, and `box` creates a sandbox. From `src/shell.rs`, `same` asserts equality and
 //! `soon` retries until success.
 
+use prism_test_kit::{every_test, long, needs};
+
+every_test!(needs(jq));
+
 /// Runs a script with extra helpers. `about QUERY` prints the subjects of the matching events, and
 /// `made` prints the ID in the last response.
 fn bash(script: &str) {
@@ -13,6 +17,7 @@ fn bash(script: &str) {
 }
 
 #[test]
+#[needs(curl)]
 fn the_kind_filter_disambiguates_a_shared_name() {
     bash(
         r#"job box true; job=$(made); answers 400 'events?subject=box&kind=sandbox'; grep 'is a job' answer
@@ -24,6 +29,7 @@ job cluster true; same "$(about 'subject=cluster&kind=job') $(about subject=clus
 }
 
 #[test]
+#[long]
 fn an_ambiguous_name_is_rejected_only_for_the_selected_kind() {
     bash(
         r#"for team in red blue; do prismctl namespace create $team; job box true "\"namespace\": \"$team\","; answers 201 "sandboxes?namespace=$team" -d "{\"name\": \"twin\", $small}"; done
@@ -33,6 +39,7 @@ box; same "$(about 'subject=box&kind=sandbox')" "$(made)""#,
 }
 
 #[test]
+#[long]
 fn cursors_stay_with_their_job_when_its_name_is_reused() {
     bash(
         r#"job it 'sleep 600'; old=$(made); soon answers 200 jobs/it/logs; next=$(ask 'events?subject=it&limit=1' | jq -r .next)
@@ -46,6 +53,7 @@ same "$(about "subject=it&last_event_id=$(sed -n '/^id: /{s///p;q}' stream)")" $
 }
 
 #[test]
+#[long]
 fn prismctl_follows_the_same_sandbox_after_a_restart() {
     bash(
         r#"box; prismctl events -f --subject box > seen & soon grep sandbox.running seen

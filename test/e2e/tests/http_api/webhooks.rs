@@ -1,6 +1,10 @@
 //! Verifies webhooks with the Standard Webhooks library.
 
+use prism_test_kit::{every_test, long, needs};
+
 use super::bash;
+
+every_test!(needs(api_clients, curl, jq));
 
 fn with_receiver(script: &str) {
     bash(&format!(
@@ -9,6 +13,7 @@ fn with_receiver(script: &str) {
 }
 
 #[test]
+#[long]
 fn a_delivery_is_retried_without_blocking_others() {
     with_receiver(
         r#"prismctl webhook test it; echo 500 > status-hard; echo 410 > status-unwanted
@@ -59,6 +64,8 @@ prismctl webhook set it $(< new/url); rm hold; soon grep 'it: job.completed' new
 }
 
 #[test]
+#[long]
+#[needs(openssl)]
 fn a_receiver_with_tls_gets_messages_once_its_certificate_is_trusted() {
     bash(
         r#"issue() { openssl req -x509 -newkey ed25519 -nodes -subj /CN=$1 -keyout $1.key -out $1.pem "${@:2}" 2> /dev/null; }

@@ -3,9 +3,12 @@
 use prism_e2e::cluster::{self, IGNORE_PRESSURE};
 use prism_e2e::net::{connect_machines, run_in_netns};
 use prism_e2e::{Server, TestEnv, until};
+use prism_test_kit::{every_test, long};
 use serde_json::json;
 
 use super::postgres::{PASSWORD, Postgres};
+
+every_test!(needs(root, iproute2, postgres));
 
 fn with_postgres(test: &str, body: impl FnOnce(&mut Postgres)) {
     run_in_netns(&format!("observability::history::{test}"), || {
@@ -220,6 +223,7 @@ fn prism_connects(postgres: &Postgres, url: &str) -> bool {
 }
 
 #[test]
+#[long]
 fn certificates_are_verified_as_psql_does() {
     with_postgres("certificates_are_verified_as_psql_does", |postgres| {
         let (own, other) = (postgres.certificate(), postgres.unrelated_certificate());

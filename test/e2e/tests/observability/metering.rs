@@ -8,6 +8,7 @@ use prism_e2e::cluster::{
     IGNORE_PRESSURE, LOOPBACK, Worker, bootstrap_server, joined, leader, list, voters, wait_healthy,
 };
 use prism_e2e::{Server, descendants, supervisor, until, until_within};
+use prism_test_kit::long;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 
@@ -113,6 +114,7 @@ fn start_work(server: &Server, worker: &Worker) -> (String, Vec<u32>) {
 }
 
 #[test]
+#[long]
 fn cpu_time_agrees_with_the_cgroups_across_a_leader_kill() {
     let first = bootstrap_server("s1", &[LOOPBACK]);
     let [second, third] = ["s2", "s3"].map(|name| joined(&first, name, &[LOOPBACK]));

@@ -7,7 +7,10 @@ use prism_e2e::cluster::{
 };
 use prism_e2e::net::{connect_machines, run_in_netns};
 use prism_e2e::{Api, Running, Server, TIMEOUT, TestEnv, until};
+use prism_test_kit::{every_test, needs};
 use serde_json::{Value, json};
+
+every_test!(needs(prometheus));
 
 const RULES: &str = "packaging/monitoring/alerts.yml";
 const DASHBOARD: &str = "packaging/monitoring/grafana.json";
@@ -100,6 +103,7 @@ fn check_conventions(place: &TestEnv, target: &str) {
 }
 
 #[test]
+#[needs(root, iproute2)]
 fn prometheus_scrapes_every_role_and_runs_the_rules_and_dashboard_queries() {
     const NAME: &str = "observability::metrics::prometheus_scrapes_every_role_and_runs_the_rules_and_dashboard_queries";
     run_in_netns(NAME, || {

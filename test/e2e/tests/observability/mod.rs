@@ -5,3 +5,7 @@ mod metering;
 mod metrics;
 mod postgres;
 mod traces;
+
+use prism_test_kit::every_test;
+
+every_test!(group(observability));

@@ -7,6 +7,7 @@ use prism_e2e::cluster::{
     IGNORE_PRESSURE, LOOPBACK, Worker, bootstrap_server, joined, wait_healthy,
 };
 use prism_e2e::{Response, Running, Server, TestEnv, until};
+use prism_test_kit::needs;
 use serde_json::{Value, json};
 
 const CALLER_SPAN: &str = "00000000000000aa";
@@ -67,6 +68,7 @@ fn send(server: &Server, method: &str, path: &str, traceparent: &str, spec: &Val
 }
 
 #[test]
+#[needs(api_clients)]
 fn a_trace_leads_through_a_follower_to_each_kind_of_work_on_a_worker() {
     let place = TestEnv::new();
     let (receiver, endpoint) = Receiver::start(&place);
@@ -104,6 +106,7 @@ fn a_trace_leads_through_a_follower_to_each_kind_of_work_on_a_worker() {
 }
 
 #[test]
+#[needs(api_clients)]
 fn a_large_job_exports_few_spans_and_an_unsampled_job_none() {
     let place = TestEnv::new();
     let (receiver, endpoint) = Receiver::start(&place);
@@ -125,6 +128,7 @@ fn a_large_job_exports_few_spans_and_an_unsampled_job_none() {
 }
 
 #[test]
+#[needs(api_clients)]
 fn a_dashboard_action_returns_its_trace_id() {
     let place = TestEnv::new();
     let (receiver, endpoint) = Receiver::start(&place);

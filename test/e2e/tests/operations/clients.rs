@@ -1,6 +1,10 @@
 //! Tests HTTP API behaviour during server failures.
 
+use prism_test_kit::{every_test, needs};
+
 use super::{run, with_clock};
+
+every_test!(long);
 
 /// Defines the shell function `ask MACHINE PATH [CURL_FLAGS]`, which calls the API. Requires `$token`.
 const CURL_HELPER: &str = r#"ask() { curl -sSN -H "authorization: Bearer $token" "$(sed -n 's/^prismd is ready: //p' "$1.out")/api/v1/$2" "${@:3}"; }
@@ -23,6 +27,7 @@ ahead 73; soon says '"dropped": ?1' again; says 'endpoint returned 40' on s1 eve
 }
 
 #[test]
+#[needs(curl)]
 fn a_wait_keeps_its_job_across_leader_changes() {
     run_with_curl(
         r#"first; servers s1 s2 s3; token=$(on s1 token create app --role submitter); soon says '^s1 .*leader' on s1 peer ls
@@ -48,6 +53,7 @@ crash s1; boot s3 --api=127.0.0.1:0; soon says 'server.back.*s3' on s2 events --
 }
 
 #[test]
+#[needs(curl)]
 fn a_leader_without_quorum_reports_whether_a_write_may_still_apply() {
     run_with_curl(
         r#"first; servers s1 s2 s3; token=$(on s1 token create app --role submitter); soon says '^s3 .*voter' on s1 peer ls
@@ -59,6 +65,7 @@ grep '"outcome":"unknown"' early || lacks early on s1 job ls"#,
 }
 
 #[test]
+#[needs(curl)]
 fn a_download_from_a_frozen_leader_fails_instead_of_hanging() {
     run_with_curl(
         r#"first; servers s1 s2 s3; token=$(on s1 token create app --role submitter); soon says '^s3 .*voter' on s1 peer ls
@@ -71,6 +78,7 @@ wait $reader; crash s1; test -e broken"#,
 }
 
 #[test]
+#[needs(curl)]
 fn a_channel_read_cut_by_a_leader_crash_cannot_be_reopened() {
     run_with_curl(
         r#"first; worker s1 w1; on s1 node cordon s1; token=$(on s1 token create app --role submitter); ask s1 sandboxes -f -d '{"name": "box"}'

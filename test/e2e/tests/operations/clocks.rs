@@ -1,6 +1,10 @@
 //! Tests system suspend and clock corrections.
 
+use prism_test_kit::every_test;
+
 use super::with_clock;
+
+every_test!(long);
 
 #[test]
 fn nodes_recover_after_three_months_suspended_or_powered_off() {

@@ -1,5 +1,7 @@
 //! Tests that a command fails or warns when its data is at risk.
 
+use prism_test_kit::{long, needs};
+
 use super::run;
 
 #[test]
@@ -29,10 +31,9 @@ lacks 'uploaded files' cat said; grep -rq only-copy s2/data/worker/contents"#,
 }
 
 #[test]
+#[long]
+#[needs(etcd)]
 fn the_last_server_on_etcd_accepts_uploads_with_a_warning() {
-    if !super::has_etcd() {
-        prism_test_kit::skip!("etcd is not installed");
-    }
     let etcd = super::Etcd::start(&[]);
     run(&format!(
         r#"store=(--store=etcd --etcd-endpoints={})
@@ -46,6 +47,7 @@ serve s2; soon grep -rq only-copy s2/data/worker/contents"#,
 }
 
 #[test]
+#[long]
 fn a_submission_waits_for_a_slow_copy() {
     run(r#"first; servers s1 s2; healthy s1 s2
 mkdir app; echo only-copy > app/a; submit s1 --project app --python none --queue --gpu 60 -- cat a

@@ -16,7 +16,10 @@ mod workers;
 
 use prism_e2e::TestEnv;
 use prism_e2e::chaos::Shim;
-use prism_store_kit::etcd::{Etcd, has_etcd};
+use prism_store_kit::etcd::Etcd;
+use prism_test_kit::every_test;
+
+every_test!(group(cluster));
 
 /// Runs a bash script with the helper functions from `machines.sh`.
 fn run(script: &str) {
@@ -33,9 +36,6 @@ fn with_clock(script: &str) {
 /// Runs a script twice: with the built-in store and with etcd.
 fn on_both_stores(script: &str) {
     run(script);
-    if !has_etcd() {
-        prism_test_kit::skip!("etcd is not installed");
-    }
     let etcd = Etcd::start(&[]);
     run(&format!(
         "store=(--store=etcd --etcd-endpoints={})\n{script}",
@@ -43,19 +43,8 @@ fn on_both_stores(script: &str) {
     ));
 }
 
-/// Runs a script that needs root, for example to mount a file system. Skips the test for other users.
-fn as_root(script: &str) {
-    if !rustix::process::geteuid().is_root() {
-        prism_test_kit::skip_optional!("needs root");
-    }
-    run(script);
-}
-
-/// Runs a script in private network and mount namespaces. Skips the test without root.
+/// Runs a script in private network and mount namespaces. Needs root.
 fn in_own_network(script: &str) {
-    if !rustix::process::geteuid().is_root() {
-        prism_test_kit::skip_optional!("needs root");
-    }
     let env = TestEnv::new();
     let full_script = format!("ip link set lo up\n{}{script}", include_str!("machines.sh"));
     let file = env.write("lines.sh", full_script);

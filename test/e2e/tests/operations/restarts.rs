@@ -1,8 +1,12 @@
 //! Tests that server restarts, hangups and root CA changes are transparent to users.
 
+use prism_test_kit::{long, needs};
+
 use super::{on_both_stores, run};
 
 #[test]
+#[long]
+#[needs(etcd)]
 fn tokens_contexts_and_followers_survive_restarts_without_flags() {
     on_both_stores(
         r#"first; servers s1 s2 s3
@@ -21,6 +25,7 @@ on s1 job cancel night; soon grep job.cancelled events"#,
 }
 
 #[test]
+#[long]
 fn a_token_revoked_while_its_server_was_down_stays_revoked() {
     run(
         r#"first; servers s1 s2 s3; old=$(cat s3/data/token); halt s3
@@ -31,6 +36,7 @@ PRISM_TOKEN=$old fails 'revoked' on s3 info"#,
 }
 
 #[test]
+#[long]
 fn a_server_survives_sighup_and_an_unwritable_contexts_file() {
     run(r#"mkdir -p s1/prism/contexts.toml
 limited='env --default-signal=HUP' first
@@ -39,6 +45,7 @@ $(sed -n 's/.*to create one, run: //p' s1.out); prismctl info"#);
 }
 
 #[test]
+#[long]
 fn ca_rotation_locks_out_neither_the_caller_nor_the_server_host() {
     run(r#"start s1 --bootstrap --name=s1 --api=https://127.0.0.1:0
 mkdir laptop; cp -r s1/prism laptop/
@@ -50,6 +57,7 @@ halt s1; start s1 --api=https://127.0.0.1:0; works s1; soon grep job.completed e
 }
 
 #[test]
+#[long]
 fn a_client_certificate_survives_two_ca_rotations_and_a_restart() {
     run(
         r#"api=https://$(address); start s1 --bootstrap --name=s1 --api=$api
@@ -62,6 +70,7 @@ halt s1; start s1 --api=$api; works laptop"#,
 }
 
 #[test]
+#[long]
 fn a_client_without_https_or_the_pin_gets_a_hint() {
     run(
         r#"start s1 --bootstrap --api=https://127.0.0.1:0; api=$(sed -n 's/^prismd is ready: https//p' s1.out)
@@ -71,6 +80,7 @@ PRISM_API= PRISM_CONTEXT= PRISM_NAMESPACE= PRISM_TIMEOUT= PRISM_OUTPUT= on s1 in
 }
 
 #[test]
+#[long]
 fn the_context_flag_overrides_the_api_variable() {
     run(
         r#"first; start other --bootstrap --name=other --api=127.0.0.1:0
@@ -91,6 +101,7 @@ fails 'cannot be used with' env PRISM_ROLE=worker PRISM_JOIN=127.0.0.1:1 prismd 
 }
 
 #[test]
+#[long]
 fn a_follower_is_warned_when_output_spans_two_attempts() {
     run(r#"first
 on s1 run -- 'echo a$PRISM_TASK_ATTEMPT; [ $PRISM_TASK_ATTEMPT = 2 ] || sleep 600; echo end' > got 2> said & follower=$!
@@ -100,6 +111,7 @@ same "$(xargs < got) ${ended:-0}" 'a1 a2 end 3'; grep 'both attempts' said"#);
 }
 
 #[test]
+#[long]
 fn end_with_remove_files_includes_the_dev_node() {
     run(
         r#"export XDG_STATE_HOME=$PWD/state XDG_CONFIG_HOME=$PWD/config
@@ -110,6 +122,7 @@ test -d state/prism/dev/worker; prismd end --remove-files; test ! -e state/prism
 }
 
 #[test]
+#[long]
 fn a_watched_list_has_no_control_sequences_on_a_dumb_terminal() {
     run(r#"first
 XDG_CONFIG_HOME=$PWD/s1 TERM=dumb script -fqec 'prismctl node ls --watch' seen > /dev/null &
@@ -117,6 +130,7 @@ soon grep HEALTHY seen; lacks $'\e' cat seen"#);
 }
 
 #[test]
+#[long]
 fn stdin_interrupted_by_a_crash_arrives_in_full_or_fails() {
     run(r#"first; on s1 sandbox create --name box
 may_be_cut head -c 100M /dev/zero | on s1 sandbox exec -i box -- sh -c 'echo begun; wc -c' > counted 2> said & fed=$!
@@ -133,6 +147,7 @@ fails 'which does not exist: is its disk mounted' prismd --data-dir=s1/data"#);
 }
 
 #[test]
+#[long]
 fn a_restart_keeps_a_custom_token_and_namespace_in_the_context() {
     run(
         r#"api=$(address); again() { halt s1; start s1 --name=s1 --api=$api; }
@@ -147,6 +162,7 @@ halt s1; prismd end --data-dir=s1/data; mv s1/data old; start s1 --bootstrap --n
 }
 
 #[test]
+#[long]
 fn an_idle_follower_exits_when_its_stdout_closes() {
     run(r#"first; submit s1 --name quiet -- 'echo ready; sleep 600'
 for what in 'job logs quiet' events; do
@@ -155,6 +171,7 @@ done"#);
 }
 
 #[test]
+#[long]
 fn a_follower_with_a_ca_file_survives_rotation_and_a_restart() {
     run(
         r#"start s1 --bootstrap --name=s1 --api=https://127.0.0.1:0; on s1 ca issue ann
@@ -168,20 +185,23 @@ works s1; soon grep job.completed events"#,
 }
 
 #[test]
+#[long]
 fn a_wiped_server_is_unaffected_by_its_old_supervisor() {
     run(
-        r#"first; works s1; old=$(pgrep -f "supervise $PWD/s1/"); halt s1; rm -r s1/data; first; works s1
+        r#"first; works s1; old=$(find-pids "supervise $PWD/s1/"); halt s1; rm -r s1/data; first; works s1
 gone() { ! grep -qs supervise "/proc/$1/cmdline"; }; for each in $old; do soon gone "$each"; done
 submit s1 --wait --array 20 -- true; halt s1; serve s1; works s1"#,
     );
 }
 
 #[test]
+#[long]
 fn a_second_daemon_reports_the_locked_directory_not_the_port() {
     run("first; fails 'PRISM-D001' timeout 60 prismd --data-dir=s1/data");
 }
 
 #[test]
+#[long]
 fn a_server_with_a_blocked_log_keeps_running_and_counts_dropped_lines() {
     run(r#"mkfifo s1.pipe; exec 7<> s1.pipe
 XDG_CONFIG_HOME=$PWD/s1 env --default-signal=HUP prismd --bootstrap --data-dir=s1/data --api=127.0.0.1:0 > s1.out 2>&7 & server=$!
@@ -193,6 +213,7 @@ soon eval 'kill -HUP $server; grep -a "could not be written: [1-9]" read'"#);
 }
 
 #[test]
+#[long]
 fn prismctl_suggests_adding_a_context_for_a_local_server() {
     run(
         r#"export XDG_STATE_HOME=$PWD/state; mkdir -p state/prism/server s1; ln -s ../state/prism/server s1/data; first
@@ -202,6 +223,7 @@ eval "on other $(tr -s ' \n' ' ' < said | sed -n 's/.*`prismctl \(context add [^
 }
 
 #[test]
+#[long]
 fn a_task_stopped_by_prismd_end_gets_its_grace_period_and_reruns() {
     run(r#"first --allow-plain
 submit s1 --name saves --isolation none -- "[ -e $PWD/saved ] && exit; trap 'sleep 1; touch $PWD/saved; exit' TERM; touch $PWD/begun; sleep 600 & wait"
@@ -210,6 +232,7 @@ serve s1 --allow-plain; on s1 job wait saves; says '"attempt": *2' on s1 job res
 }
 
 #[test]
+#[long]
 fn bootstrap_is_rejected_directly_below_an_existing_data_dir() {
     run(
         r#"export XDG_STATE_HOME=$PWD/state; mkdir -p state/prism s1; ln -s ../state/prism s1/data; first; halt s1
@@ -218,10 +241,11 @@ fails 'choose the intended directory' prismd --bootstrap --api=127.0.0.1:0"#,
 }
 
 #[test]
+#[long]
+#[needs(nginx)]
 fn a_wait_behind_a_proxy_survives_a_restart() {
     run(
-        r#"command -v nginx > /dev/null || PATH=$PATH:/usr/sbin; command -v nginx || skip 'nginx is not installed'
-api=$(address) proxy=$(address); start s1 --bootstrap --api="$api"
+        r#"api=$(address) proxy=$(address); start s1 --bootstrap --api="$api"
 echo "daemon off; master_process off; pid pid; events {} http { access_log off; $(printf '%s_temp_path tmp; ' client_body proxy fastcgi uwsgi scgi)
 server { listen $proxy; location / { proxy_pass http://$api; } } }" > nginx.conf; nginx -p "$PWD" -c nginx.conf -e proxy.txt &
 through() { PRISM_TIMEOUT=60s PRISM_TOKEN=$(cat s1/data/token) prismctl --api "http://$proxy" "$@"; }; soon through info
@@ -233,6 +257,7 @@ on s1 node uncordon "$(on s1 node ls | awk 'NR == 2 { print $1 }')"; wait $waiti
 }
 
 #[test]
+#[long]
 fn an_existing_context_follows_name_and_address_changes() {
     run(
         r#"serve s1 --bootstrap; halt s1; start s1 --name=first --api="$(address)"; on s1 --context local info

@@ -1,18 +1,22 @@
 //! Tests that tokens and stored data are never disclosed to unauthorised parties.
 
-use super::{as_root, in_own_network, run};
+use prism_test_kit::{long, needs};
+
+use super::{in_own_network, run};
 
 #[test]
+#[long]
 fn revoking_a_token_by_value_does_not_log_its_secret() {
     run(r#"first; api=$(sed -n 's/^prismd is ready: //p' s1.out)
 ada=$(on s1 token create ada); ben=$(on s1 token create ben)
 on s1 token revoke "$ada"
-curl -sf -X DELETE -H "Authorization: Bearer $(cat s1/data/token)" "$api/api/v1/tokens/$ben"
+http-request -f -X DELETE -H "Authorization: Bearer $(cat s1/data/token)" "$api/api/v1/tokens/$ben"
 lacks 'ada|ben' on s1 token ls
 lacks "${ada##*_}|${ben##*_}" cat s1.log"#);
 }
 
 #[test]
+#[needs(root, iproute2)]
 fn sending_a_token_over_remote_http_requires_opt_in() {
     in_own_network(
         r#"ip addr add 192.0.2.1/32 dev lo; echo '192.0.2.1 lab' > hosts; mount --bind hosts /etc/hosts
@@ -26,8 +30,10 @@ PRISM_CLEAR_TEXT=1 ends 2 on laptop --api http://lab:8008 job ls; soon grep GET 
 }
 
 #[test]
+#[long]
+#[needs(root)]
 fn saved_tokens_and_data_in_a_world_readable_dir_are_private() {
-    as_root(
+    run(
         r#"umask 022; mkdir -p s1/data; first; submit s1 --wait --env WORD=correct-horse -- true
 on s1 token create ada > ada; on s1 server join-token > join; on s1 server bootstrap-token > common
 same "$(stat -c %a ada join common s1/data | xargs)" '600 600 600 755'
@@ -38,6 +44,8 @@ same "$(setpriv --reuid=65534 --regid=65534 --clear-groups grep -rls correct-hor
 }
 
 #[test]
+#[long]
+#[needs(openssl)]
 fn a_certificate_for_another_host_does_not_replace_a_valid_one() {
     run(
         r#"issue() { openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout key -out cert -subj "/CN=$1" -addext "subjectAltName=$2" 2> /dev/null; }
@@ -49,6 +57,7 @@ issue second DNS:lab,IP:127.0.0.1; soon says '^subject=.*second' shown"#,
 }
 
 #[test]
+#[long]
 fn events_record_token_scopes_and_quota_changes() {
     run(
         r#"first; on s1 namespace create team --cpu 4; on s1 namespace set team --cpu 400

@@ -1,8 +1,12 @@
 //! Tests adding, removing and moving servers.
 
+use prism_test_kit::{long, needs};
+
 use super::{in_own_network, on_both_stores, run};
 
 #[test]
+#[long]
+#[needs(etcd)]
 fn a_removed_server_can_be_shut_down_immediately() {
     on_both_stores(
         r#"first; submit s1 --name before --wait -- true; worker s1 w1
@@ -17,6 +21,7 @@ start w1; works s2"#,
 }
 
 #[test]
+#[long]
 fn a_cluster_grows_to_five_and_shrinks_by_removing_each_leader() {
     run(
         r#"first; submit s1 --name before --wait -- true; servers s1 s2 s3 s4 s5
@@ -34,6 +39,7 @@ fails 'only server' on "$left" peer rm "$left""#,
 }
 
 #[test]
+#[long]
 fn a_removal_that_would_lose_work_or_quorum_is_rejected() {
     run(
         r#"first; submit s1 -- sleep 600; soon says RUNNING on s1 job ls; servers s1 s2 s3
@@ -44,6 +50,8 @@ fails 'not a majority' on s1 peer rm s2"#,
 }
 
 #[test]
+#[long]
+#[needs(etcd)]
 fn servers_reconnect_after_all_addresses_change_and_two_swap() {
     on_both_stores(
         r#"first; servers s1 s2 s3
@@ -55,6 +63,7 @@ for m in s1 s2 s3; do works $m; soon says "^$m .*(leader|voter|follows).*${at[$m
 }
 
 #[test]
+#[long]
 fn join_addresses_are_persisted_before_first_contact() {
     run(r#"first; servers s1 s2; halt s1 s2
 declare -A at=([s1]=$(address) [s2]=$(address))
@@ -67,6 +76,8 @@ works s1"#);
 }
 
 #[test]
+#[long]
+#[needs(etcd)]
 fn a_dead_server_is_replaced_under_its_name_and_address_after_one_command() {
     on_both_stores(
         r#"first; servers s1 s2 s3; healthy s1 s3
@@ -79,6 +90,7 @@ on s1 node cordon s1; on s1 node cordon s2; works new"#,
 }
 
 #[test]
+#[long]
 fn only_a_single_server_can_be_renamed() {
     run(r#"first; halt s1; serve s1 --name=mars
 says '^mars ' on s1 peer ls; healthy s1 mars
@@ -87,17 +99,21 @@ fails 'joined as mars' prismd --data-dir=s1/data --api=127.0.0.1:0 --name=venus"
 }
 
 #[test]
+#[long]
+#[needs(etcd)]
 fn a_follower_can_remove_itself() {
     on_both_stores(r#"first; servers s1 s2; on s2 peer rm s2; works s1"#);
 }
 
 #[test]
+#[long]
 fn a_server_with_bootstrap_expect_can_use_a_join_token() {
     run(r#"first; on s1 server join-token --role server > token
 serve s2 --bootstrap-expect=3 --name=s2 --join="$(door s1)" --serf="$(address)" --token-file=token; healthy s2 s2"#);
 }
 
 #[test]
+#[long]
 fn a_bootstrapped_server_can_join_unless_its_cluster_was_used() {
     run(r#"first
 serve s2 --bootstrap; halt s2
@@ -110,11 +126,13 @@ servers s1 s3"#);
 }
 
 #[test]
+#[long]
 fn an_accidentally_bootstrapped_server_joins_with_a_token() {
     run(r#"first; serve s2 --bootstrap --name=s2 --serf="$(address)"; halt s2; servers s1 s2"#);
 }
 
 #[test]
+#[long]
 fn an_unreachable_new_server_is_reported_with_its_address() {
     run(
         r#"first; on s1 server join-token --role server > token; wrong=$(address)
@@ -124,6 +142,7 @@ soon grep "is unreachable.*$wrong" s1.log; says "not reached s2 at $wrong" bash 
 }
 
 #[test]
+#[long]
 fn a_timed_out_read_reports_the_missing_leader() {
     run(
         r#"first; servers s1 s2; soon says '^s2 .*(voter|follows)' on s1 peer ls; crash s2
@@ -132,6 +151,7 @@ unset PRISM_TIMEOUT; soon fails 'has no leader' on s1 job ls"#,
 }
 
 #[test]
+#[long]
 fn a_wait_distinguishes_quorum_loss_from_job_failure() {
     run(
         r#"first; servers s1 s2; soon says '^s2 .*(voter|follows)' on s1 peer ls
@@ -142,6 +162,7 @@ ends 4 env PRISM_TIMEOUT=10s prismctl job wait a; ends 124 prismctl job wait --g
 }
 
 #[test]
+#[long]
 fn a_backup_without_a_leader_times_out_with_an_error() {
     run(r#"first; servers s1 s2; crash s2
 soon fails PRISM- env XDG_CONFIG_HOME=$PWD/s1 prismctl --timeout 1s job ls
@@ -149,6 +170,7 @@ fails PRISM- env XDG_CONFIG_HOME=$PWD/s1 timeout 90 prismctl --timeout 1s backup
 }
 
 #[test]
+#[long]
 fn commands_on_other_servers_continue_when_the_leader_hangs() {
     run(
         r#"first; servers s1 s2 s3; on s1 node cordon s1; soon says '^s3 .*voter' on s1 peer ls
@@ -160,6 +182,7 @@ says 'answered by s[23]' on s2 info; crash s1"#,
 }
 
 #[test]
+#[long]
 fn the_worker_of_a_denied_server_rejoins_with_a_token() {
     run(
         r#"first; worker s1 w1; servers s1 s2 s3; soon says '^s3 .*voter' on s1 peer ls
@@ -170,10 +193,9 @@ soon says '\bconnected' tail -n 1 w1.log; crash s1"#,
 }
 
 #[test]
+#[long]
+#[needs(etcd)]
 fn a_server_exits_when_etcd_is_restored_from_an_older_backup() {
-    if !prism_store_kit::etcd::has_etcd() {
-        prism_test_kit::skip!("etcd is not installed");
-    }
     run(
         r#"url=http://$(address) peer=http://$(address); export ETCDCTL_ENDPOINTS=$url
 member=(--initial-cluster="default=$peer" --initial-advertise-peer-urls="$peer")
@@ -187,6 +209,7 @@ serve s1; works s1"#,
 }
 
 #[test]
+#[long]
 fn denying_a_server_stops_replication_and_must_preserve_quorum() {
     run(
         r#"first; servers s1 s2; soon says '^s2 .*voter' on s1 peer ls
@@ -199,6 +222,8 @@ soon grep -r written-later s3/data/store; ends 1 grep -r written-later s2/data/s
 }
 
 #[test]
+#[long]
+#[needs(root, iproute2)]
 fn address_detection_handles_no_router_no_network_and_changes() {
     in_own_network(
         r#"ip link add name a0 type veth peer name b0; ip link set a0 up; ip link set b0 up; ip addr add 10.9.0.1/24 dev a0
@@ -217,6 +242,7 @@ fn restore_rejects_a_pipe() {
 }
 
 #[test]
+#[long]
 fn the_old_copy_of_a_migrated_server_does_not_start() {
     run(
         r#"first; servers s1 s2 s3; halt s3; prismd end --data-dir=s3/data; mkdir new; cp -a s3/data new/
@@ -226,6 +252,7 @@ fails "already running at $(door new)" env XDG_CONFIG_HOME=$PWD/s3 timeout 60 pr
 }
 
 #[test]
+#[long]
 fn a_copy_of_the_only_server_does_not_start_while_the_original_runs() {
     run(
         r#"first; works s1; soon grep Readdress s1.log; halt s1; prismd end --data-dir=s1/data; mkdir copy; cp -a s1/data copy/; serve s1
@@ -234,6 +261,8 @@ fails "already running at $(door s1)" env XDG_CONFIG_HOME=$PWD/copy timeout 60 p
 }
 
 #[test]
+#[long]
+#[needs(root, iproute2)]
 fn a_server_reachable_at_its_old_address_is_not_mistaken_for_a_copy() {
     in_own_network(
         r#"first; servers s1 s2 s3; was=$(door s3); halt s3
@@ -242,6 +271,7 @@ serve s3 --serf="0.0.0.0:${was#*:}" --advertise="127.0.0.1:${was#*:}"; soon says
 }
 
 #[test]
+#[long]
 fn a_server_does_not_take_the_address_of_another() {
     run(
         r#"first; servers s1 s2 s3; soon says '^s3 .*voter' on s1 peer ls; soon says '^s1 .*leader' on s1 peer ls; own=$(door s2)
@@ -251,6 +281,7 @@ says "^s2 .*$own" on s1 peer ls; crash s3; works s1"#,
 }
 
 #[test]
+#[long]
 fn a_used_server_rejects_a_join_token_for_another_cluster() {
     run(r#"first; on s1 server join-token --role server > token
 serve own --bootstrap --name=own --serf="$(address)"; works own; halt own

@@ -1,6 +1,10 @@
 //! Tests streams between a worker and a follower.
 
+use prism_test_kit::every_test;
+
 use super::clients::run_with_curl;
+
+every_test!(needs(curl));
 
 #[test]
 fn a_follower_streams_from_the_worker_until_the_token_is_revoked() {

@@ -1,5 +1,7 @@
 //! Tests tasks across several workers: recall, cancellation and missing prerequisites.
 
+use prism_test_kit::long;
+
 use super::run;
 
 #[test]
@@ -14,6 +16,7 @@ touch gate/open; wait $follower; same "$(cat got)" "$(seq 0 11)""#);
 }
 
 #[test]
+#[long]
 fn output_on_an_offline_worker_is_not_treated_as_empty() {
     run(r#"first; worker s1 w1; on s1 node cordon s1
 submit s1 --name sim -- 'echo step; sleep 600'; soon says step on s1 job logs sim; on s1 job logs sim --out saved
@@ -31,6 +34,7 @@ on s1 job retry all.1; ends 3 on s1 job wait all; same "$(on s1 job logs all.1)"
 }
 
 #[test]
+#[long]
 fn retrying_a_task_that_is_being_cancelled_is_rejected() {
     run(
         r#"first; submit s1 --name two --array 2 -- 'trap "" TERM; echo up; sleep 600'
@@ -40,6 +44,7 @@ soon says up on s1 job logs two.1 --attempt 2; on s1 job cancel two"#,
 }
 
 #[test]
+#[long]
 fn retries_prefer_another_worker_and_a_failing_worker_is_flagged() {
     run(r#"first --allow-plain
 fill s1
@@ -53,6 +58,7 @@ on s1 node cordon lacks; on s1 node uncordon lacks; healthy s1 lacks"#);
 }
 
 #[test]
+#[long]
 fn a_worker_restart_does_not_count_attempts_for_queued_tasks() {
     run(r#"first; worker s1 w1; on s1 node cordon s1
 submit s1 --name all --array 12 --concurrency 1 -- 'echo $PRISM_TASK_ATTEMPT; [ {index} != 0 ] || sleep 600'
@@ -61,6 +67,7 @@ on s1 job cancel all.0; ends 3 on s1 job wait all; same "$(on s1 job logs all.1)
 }
 
 #[test]
+#[long]
 fn a_retry_falls_back_to_the_idle_worker_it_failed_on() {
     run(r#"first; fill s1; worker s1 w1
 submit s1 --retries 1 --wait -- '[ $PRISM_TASK_ATTEMPT = 2 ]'; on s1 job cancel busy"#);

@@ -1,5 +1,7 @@
 //! Tests permissions, ownership and retention for several teams on one server.
 
+use prism_test_kit::{long, needs};
+
 use super::{on_both_stores, run};
 
 /// Shell helpers. `give NAME` creates a token, `as NAME …` runs `prismctl` with it in the namespace
@@ -16,6 +18,7 @@ fn run_with_tokens(script: &str) {
 }
 
 #[test]
+#[long]
 fn unsandboxed_tasks_and_host_volumes_need_an_explicit_grant() {
     run_with_tokens(
         r#"first --allow-plain; give boss --role admin; give trusted --allow-plain
@@ -32,6 +35,7 @@ says 'never expire: boss, trusted' on s1 doctor -o json; lacks caution as truste
 }
 
 #[test]
+#[long]
 fn revocation_cascades_to_child_tokens_and_reports_their_work() {
     run_with_tokens(
         r#"first; give lead --role admin; as lead token create deputy --role admin > deputy.key
@@ -50,6 +54,7 @@ give admin --role admin; as admin token revoke "$(cat s1/data/token)"; as kept j
 }
 
 #[test]
+#[long]
 fn a_recreated_namespace_inherits_nothing() {
     run_with_tokens(
         r#"first; team=lab; on s1 namespace create lab; give old --role admin --namespace lab
@@ -69,6 +74,7 @@ says 'by "old"' on s1 events --kind audit"#,
 }
 
 #[test]
+#[long]
 fn an_ambiguous_name_is_rejected_with_its_namespaces() {
     run_with_tokens(
         r#"first
@@ -85,6 +91,7 @@ export PRISM_NAMESPACE=birch; on s1 job cancel backup --group night; on s1 sandb
 }
 
 #[test]
+#[long]
 fn a_disk_quota_counts_default_disks_stopped_sandboxes_and_snapshots() {
     run_with_tokens(
         r#"first; on s1 namespace create lab --disk 100Mi --cpu 1; export PRISM_NAMESPACE=lab
@@ -101,6 +108,8 @@ on s1 sandbox rm box unsaid"#,
 }
 
 #[test]
+#[long]
+#[needs(etcd)]
 fn retention_applies_on_workers_and_survives_a_restart() {
     on_both_stores(&format!(
         "{TOKEN_HELPERS}{}",
@@ -119,6 +128,7 @@ same "$(on s1 job logs stays)" kept"#
 }
 
 #[test]
+#[long]
 fn an_awaited_job_is_retained_until_the_wait_ends() {
     run_with_tokens(
         r#"first --keep=1s; submit s1 --name long -- sleep 600; submit s1 --name short -- sh -c 'sleep 2; echo kept'
@@ -129,6 +139,7 @@ on s1 job cancel long; ends 1 wait $waits; same "$(on s1 job logs short)" kept"#
 }
 
 #[test]
+#[long]
 fn wait_exit_codes_distinguish_revocation_timeout_and_failure() {
     run_with_tokens(
         r#"first; give brief; submit s1 --name long -- sleep 600; as brief job wait long 2> said & waits=$!
@@ -139,6 +150,7 @@ submit s1 --name done --wait -- true; on s1 job wait done --time-limit 0; ends 1
 }
 
 #[test]
+#[long]
 fn finished_jobs_and_sweeps_can_be_removed_manually() {
     run_with_tokens(
         r#"first; give ada; give eyes --role viewer; submit s1 --name long -- sleep 600
@@ -155,6 +167,7 @@ on alone run --name local -- true; on alone job rm local; fails '' on alone job 
 }
 
 #[test]
+#[long]
 fn purge_removes_only_the_data_of_a_stopped_node() {
     run_with_tokens(
         r#"first; echo mine > s1/data/photos; worker s1 w1; on s1 sandbox create "${small[@]}"; submit s1 --wait -- echo hi
@@ -179,6 +192,7 @@ on s1 --namespace taem job ls 2> said; says 'no namespace' cat said"#,
 }
 
 #[test]
+#[long]
 fn an_array_that_fills_the_quota_does_not_starve_a_sandbox() {
     run_with_tokens(
         r#"first; on s1 namespace create team --cpu 100m; give ada --namespace team; team=team
@@ -190,6 +204,7 @@ says 'snapshot base .* by ada' as ada events --kind sandbox.snapshot_removed"#,
 }
 
 #[test]
+#[long]
 fn the_namespace_in_a_sandbox_file_overrides_the_context() {
     run_with_tokens(
         r#"first; on s1 namespace create amber; on s1 namespace create birch; give robot
@@ -200,6 +215,7 @@ says box on s1 --namespace birch sandbox ls; lacks box on s1 --namespace amber s
 }
 
 #[test]
+#[long]
 fn a_namespace_cannot_be_removed_while_a_pending_sandbox_needs_its_snapshot() {
     run_with_tokens(
         r#"first; on s1 namespace create amber; on s1 namespace create birch --cpu 50m
@@ -212,6 +228,7 @@ on s1 sandbox rm $first; soon says RUNNING on s1 sandbox get $twin; on s1 namesp
 }
 
 #[test]
+#[long]
 fn retention_of_a_recreated_namespace_keeps_earlier_events() {
     run_with_tokens(
         r#"first; on s1 namespace create team; submit s1 --namespace team --name before --wait -- true; on s1 namespace rm team
@@ -222,6 +239,7 @@ says before on s1 events --kind job; on s1 events --verify"#,
 }
 
 #[test]
+#[long]
 fn exactly_one_concurrent_snapshot_succeeds_when_the_quota_fits_one() {
     run_with_tokens(
         r#"first; on s1 namespace create team --disk 100Mi; give ada --namespace team; team=team
@@ -237,6 +255,7 @@ done"#,
 }
 
 #[test]
+#[long]
 fn a_snapshot_is_audited_and_quota_checked_after_its_client_disconnects() {
     run_with_tokens(
         r#"first; on s1 namespace create team --disk 300Mi; give ada --namespace team; team=team
@@ -268,6 +287,7 @@ as ada job retry big --memory 32Mi"#,
 }
 
 #[test]
+#[long]
 fn a_node_and_a_token_allow_only_the_rights_that_they_list() {
     run_with_tokens(
         r#"first --allow host-paths; healthy s1 s1; soon give files --allow host-paths
@@ -279,6 +299,7 @@ fails 'prismd --allow unsandboxed' on s1 job submit "${small[@]}" --isolation=no
 }
 
 #[test]
+#[long]
 fn a_token_sees_its_usage_and_waits_beyond_its_allowance() {
     run_with_tokens(
         r#"first; on s1 namespace create lab; give ci --namespace lab; submit s1 --wait -- true
@@ -298,6 +319,7 @@ on s1 allowance rm token:ci; as ci job wait "$held"; wait $creating; as ci sandb
 }
 
 #[test]
+#[long]
 fn using_a_sandbox_with_host_paths_needs_that_right() {
     run_with_tokens(
         r#"first --allow host-paths; healthy s1 s1; give team; mkdir shared; chmod 755 shared

@@ -4,9 +4,14 @@
 //! `prismctl` against a node, `ask NODE PATH` sends an API request, `says PATTERN COMMAND` asserts
 //! that the output matches, and `soon` retries until success.
 
+use prism_test_kit::{every_test, long};
+
 use super::clients::run_with_curl;
 
+every_test!(needs(curl));
+
 #[test]
+#[long]
 fn an_event_source_can_keep_reconnecting_while_a_node_is_down() {
     run_with_curl(
         r#"first; worker s1 w1; on s1 node cordon s1; token=$(on s1 token create app --role viewer)
@@ -18,6 +23,7 @@ logs -H 'cache-control: no-cache' -H 'sec-fetch-mode: cors' > answer; says '^HTT
 }
 
 #[test]
+#[long]
 fn outputs_on_an_unavailable_node_return_a_retryable_error() {
     run_with_curl(
         r#"first; worker s1 w1; on s1 node cordon s1; token=$(on s1 token create app --role submitter)
@@ -28,6 +34,7 @@ start w1 --role=worker; soon says '^hello$' ask s1 'jobs/it/file?task=0&path=out
 }
 
 #[test]
+#[long]
 fn an_unavailable_snapshot_is_not_mistaken_for_a_deleted_one_of_the_same_name() {
     run_with_curl(
         r#"short_timeouts; first; worker s1 w1; on s1 node cordon s1; token=$(on s1 token create app --role submitter); ask s1 sandboxes -f -d '{"name": "box"}'
@@ -40,6 +47,7 @@ offline s1 w1; says '"retryable":true' ask s1 sandboxes -d '{"snapshot": "base"}
 }
 
 #[test]
+#[long]
 fn logs_of_an_attempt_on_an_unavailable_node_are_not_silently_skipped() {
     run_with_curl(
         r#"short_timeouts; first; worker s1 w1; on s1 node cordon s1; token=$(on s1 token create app --role viewer)
@@ -60,13 +68,14 @@ fn an_exec_wait_returns_a_retryable_error_when_its_worker_restarts() {
         r#"first; worker s1 w1; on s1 node cordon s1; token=$(on s1 token create app --role submitter); ask s1 sandboxes -f -d '{"name": "box"}'
 ask s1 sandboxes/box/exec -f -d '{"id": "a", "argv": ["sleep", "600.'$$'"]}'
 ask s1 'sandboxes/box/execs/a?wait=5m' > waited & waiter=$!
-soon says '"started":[0-9]' ask s1 sandboxes/box/execs/a; command=$(pgrep -xf "sleep 600.$$")
+soon says '"started":[0-9]' ask s1 sandboxes/box/execs/a; command=$(find-pids -x "sleep 600.$$")
 halt w1; wait $waiter; says '"retryable":true' cat waited
 kill $command; start w1 --role=worker; soon says '"started":[0-9]+,"exit":\{' ask s1 sandboxes/box/execs/a"#,
     );
 }
 
 #[test]
+#[long]
 fn volumes_wait_for_an_unavailable_worker_and_avoid_cordoned_nodes() {
     run_with_curl(
         r#"short_timeouts; first; worker s1 w1; on s1 node cordon s1; token=$(on s1 token create app --role operator)
@@ -80,6 +89,7 @@ start w1 --role=worker; soon says '"name":"it"' post; on s1 job wait it"#,
 }
 
 #[test]
+#[long]
 fn replaying_a_completed_start_or_stop_needs_no_worker() {
     run_with_curl(
         r#"first; worker s1 w1; on s1 node cordon s1; token=$(on s1 token create app --role submitter); ask s1 sandboxes -f -d '{"name": "box"}'
@@ -89,6 +99,7 @@ both; ask s1 sandboxes/box/stop -f -X POST; halt w1; both; says '"status":"STOPP
 }
 
 #[test]
+#[long]
 fn a_pending_sandbox_removal_has_no_timestamp() {
     run_with_curl(
         r#"first; worker s1 w1; on s1 node cordon s1; token=$(on s1 token create app --role submitter); ask s1 sandboxes -f -d '{"name": "box"}'
@@ -98,6 +109,7 @@ start w1 --role=worker; soon says 'removed on request at 20' ask s1 sandboxes/bo
 }
 
 #[test]
+#[long]
 fn finishing_a_sweep_after_a_drain_uses_the_last_metrics_of_its_trials() {
     run_with_curl(
         r#"first; worker s1 w1; on s1 node cordon s1; token=$(on s1 token create app --role submitter)

@@ -4,14 +4,17 @@
 //! `prismctl` against a node, and `door NODE` prints its join address. `says` and `lacks` assert
 //! that a command's output does or does not match a pattern, and `soon` retries until success.
 
+use prism_test_kit::{long, needs};
+
 use super::run;
 
 #[test]
+#[long]
 fn a_worker_removed_while_offline_stops_its_tasks_on_return() {
     run(r#"short_timeouts; first; worker s1 w1; on s1 node cordon s1
-submit s1 -- sleep "600.$$"; soon pgrep -fx "sleep 600.$$"
+submit s1 -- sleep "600.$$"; soon find-pids -x "sleep 600.$$"
 crash w1; offline s1 w1; on s1 node rm w1
-start w1; soon ends 1 pgrep -fx "sleep 600.$$""#);
+start w1; soon ends 1 find-pids -x "sleep 600.$$""#);
 }
 
 #[test]
@@ -26,6 +29,7 @@ start gpu; soon grep 'no longer in its cluster' gpu.log"#,
 }
 
 #[test]
+#[long]
 fn a_long_offline_worker_is_forgotten_and_rejoins_with_a_token() {
     run(
         r#"first --forget-workers-after=1s; worker s1 spot --uses 5; crash spot
@@ -36,6 +40,7 @@ start spot --token-file=spot.token; healthy s1 spot"#,
 }
 
 #[test]
+#[long]
 fn label_changes_survive_a_restart_under_another_name() {
     run(r#"first; worker s1 w1 --labels zone=a,old=1
 on s1 node label w1 zone=b old-
@@ -46,6 +51,7 @@ says audit.node_label on s1 events --kind audit"#);
 }
 
 #[test]
+#[long]
 fn a_server_that_becomes_a_worker_leaves_no_dead_context_in_use() {
     run(r#"first; on s1 server join-token > token
 prismd --bootstrap --api=127.0.0.1:0 > own.out & soon grep ready own.out; kill $!; wait $!
@@ -55,6 +61,7 @@ prismctl context rm local; fails 'no context' prismctl context use local"#);
 }
 
 #[test]
+#[long]
 fn an_exec_survives_a_worker_restart_and_a_server_join() {
     run(
         r#"first; worker s1 w1; on s1 node cordon s1; on s1 sandbox create --name box
@@ -65,6 +72,7 @@ soon on s1 sandbox exec box -- touch go; ends 7 wait $waits; same "$(xargs < sai
 }
 
 #[test]
+#[long]
 fn doctor_reports_a_disconnected_local_worker() {
     run(r#"first; worker s1 w1; export PRISM_DATA_DIR=$PWD/w1/data
 lacks worker-session prismctl doctor
@@ -73,6 +81,7 @@ serve s1; soon lacks worker-session prismctl doctor"#);
 }
 
 #[test]
+#[long]
 fn bootstrapping_next_to_worker_data_causes_a_warning() {
     run(r#"first; worker s1 w1; halt w1; mv w1/data w1/worker
 prismd --bootstrap --api=127.0.0.1:0 --data-dir=w1/server 2> new.log &
@@ -90,6 +99,7 @@ fails 'is not HOST:PORT' prismd --role=worker --data-dir=w --token-file=token --
 }
 
 #[test]
+#[long]
 fn a_worker_that_missed_a_ca_rotation_rejoins_with_a_token_and_keeps_its_labels() {
     run(r#"first; worker s1 w1 --labels gpu=yes; halt w1
 on s1 ca rotate; soon on s1 ca rotate --finish
@@ -98,8 +108,10 @@ start w1 --token-file=new.token; soon says '\bconnected' tail -n 3 w1.log; says 
 }
 
 #[test]
+#[long]
+#[needs(root, namespaces)]
 fn a_volume_may_exist_only_on_the_worker() {
-    super::as_root(
+    super::run(
         r#"first; on s1 node cordon s1; on s1 server join-token > token; mkdir there; echo found > there/file
 echo 'mount -t tmpfs none "$PWD/mnt"; mkdir mnt/data; mount --bind there mnt/data; exec "$@"' > own; mkdir mnt
 limited="unshare -m sh own" start w1 --role=worker --name=w1 --allow-plain --join="$(door s1)" --token-file=token
@@ -109,6 +121,7 @@ fails 'No such file' prismctl run --local --volume "$PWD/mnt/data" -- true"#,
 }
 
 #[test]
+#[long]
 fn a_worker_with_sandboxes_does_not_change_to_another_cluster() {
     run(
         r#"first; worker s1 w1; on s1 node cordon s1; on s1 sandbox create --name box; on s1 sandbox exec box -- touch kept
@@ -119,6 +132,8 @@ start w1; soon on s1 sandbox exec box -- test -e kept; on s1 sandbox rm box"#,
 }
 
 #[test]
+#[long]
+#[needs(root, iproute2)]
 fn a_worker_that_gets_another_address_keeps_its_work() {
     super::in_own_network(
         r#"unshare -n sleep 600 & there="nsenter -t $! -n"
@@ -134,6 +149,7 @@ on s1 sandbox exec box -- true; lacks offline on s1 events; on s1 sandbox rm box
 }
 
 #[test]
+#[long]
 fn unavailable_logs_name_the_disconnected_worker() {
     run(
         r#"first; worker s1 w1; on s1 node cordon s1; submit s1 --name said --wait -- echo hello; halt w1
@@ -142,6 +158,7 @@ PRISM_TIMEOUT= fails 'w1, which is not connected' env XDG_CONFIG_HOME=$PWD/s1 ti
 }
 
 #[test]
+#[long]
 fn output_of_an_earlier_attempt_is_found_on_the_node_that_had_it() {
     run(r#"first; worker s1 w1; on s1 node cordon s1
 submit s1 --name moves -- 'echo try $PRISM_TASK_ATTEMPT; [ $PRISM_TASK_ATTEMPT = 2 ] || sleep 600'
@@ -151,6 +168,7 @@ halt w1; soon fails 'a node that is offline' env XDG_CONFIG_HOME=$PWD/s1 prismct
 }
 
 #[test]
+#[long]
 fn a_worker_keeps_its_join_address_when_the_server_advertises_another() {
     run(
         r#"at=$(address); serve s1 --bootstrap --name=s1 --serf="$at" --advertise="$(address)"; on s1 server join-token > w1.token
@@ -166,6 +184,7 @@ fails 'would create a new cluster' prismd --bootstrap --data-dir=other --api=127
 }
 
 #[test]
+#[long]
 fn a_sandbox_unknown_to_a_restored_server_keeps_its_files_for_a_week() {
     run(
         r#"first; worker s1 w1; on s1 node cordon s1; halt s1; cp -a s1/data/store older; serve s1; healthy s1 w1
@@ -178,6 +197,7 @@ touch -h -d '8 days ago' w1/data/worker/unknown/*; soon lacks '^s\.' ls w1/data/
 }
 
 #[test]
+#[long]
 fn a_snapshot_is_copied_to_the_node_that_needs_it_and_removed_from_both() {
     run(r#"first; on s1 sandbox create --name box
 on s1 sandbox exec box -- sh -c 'head -c 5M /dev/urandom > f; sha256sum f > sum'; on s1 sandbox snapshot box --name base
@@ -200,16 +220,19 @@ soon grep -E 'is_direct\W+{is_direct}' w2.log"#
 }
 
 #[test]
+#[long]
 fn a_worker_fetches_directly_from_a_worker_that_listens() {
     copy_between_workers("--serf=127.0.0.1:0", true);
 }
 
 #[test]
+#[long]
 fn the_leader_relays_for_a_worker_whose_port_is_taken() {
     copy_between_workers("--serf=$(door s1)", false);
 }
 
 #[test]
+#[long]
 fn the_leader_relays_if_another_node_is_at_a_workers_address() {
     copy_between_workers("--serf=127.0.0.1:0 --advertise=$(door s1)", false);
 }

@@ -4,12 +4,15 @@ use std::fs;
 use std::process::Command;
 
 use prism_e2e::{Api, Running, Server, until};
+use prism_test_kit::{every_test, long};
 use serde_json::{Value, json};
 
 use super::{
     apply, finishes_and_shrinks, offline, pause_message, pool_spec, set_secret, start_server,
     submit_large_job,
 };
+
+every_test!(needs(root, iproute2, moto));
 
 struct MockCloud {
     server: Server,
@@ -76,6 +79,7 @@ impl MockCloud {
 }
 
 #[test]
+#[long]
 fn a_large_job_grows_a_spot_pool_which_then_shrinks_to_zero() {
     let name = "ec2::a_large_job_grows_a_spot_pool_which_then_shrinks_to_zero";
     offline(name, || {
@@ -102,6 +106,7 @@ fn lost_responses_and_late_listings_leak_no_instance() {
 }
 
 #[test]
+#[long]
 fn a_wrong_secret_key_pauses_the_pool() {
     offline("ec2::a_wrong_secret_key_pauses_the_pool", || {
         let cloud = MockCloud::start("wrong-secret-key", false, &[]);

@@ -7,7 +7,10 @@ mod slurm;
 use std::fs;
 
 use prism_e2e::{Server, cluster, net, until};
+use prism_test_kit::every_test;
 use serde_json::{Value, json};
+
+every_test!(group(pools));
 
 const POOL: &str = "/api/v1/pools/burst";
 const MAX: usize = 2;

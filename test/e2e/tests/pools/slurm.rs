@@ -3,12 +3,15 @@
 use std::process::Command;
 
 use prism_e2e::{Running, Server, TIMEOUT, until};
+use prism_test_kit::{every_test, long};
 use serde_json::json;
 
 use super::{
     MAX, apply, directories_are_deleted, finishes_and_shrinks, machine_cpus, machines, offline,
     pause_message, pool, pool_spec, submit, submit_large_job,
 };
+
+every_test!(needs(slurm));
 
 struct SlurmSite {
     server: Server,
@@ -66,6 +69,7 @@ fn a_large_job_grows_the_pool_which_then_shrinks_to_zero() {
 }
 
 #[test]
+#[long]
 fn scancel_moves_a_task_without_using_a_retry() {
     offline("slurm::scancel_moves_a_task_without_using_a_retry", || {
         let site = SlurmSite::start("main");
@@ -92,6 +96,7 @@ fn scancel_moves_a_task_without_using_a_retry() {
 }
 
 #[test]
+#[long]
 fn an_unknown_partition_pauses_the_pool() {
     offline("slurm::an_unknown_partition_pauses_the_pool", || {
         let site = SlurmSite::start("missing");
@@ -102,6 +107,7 @@ fn an_unknown_partition_pauses_the_pool() {
 }
 
 #[test]
+#[long]
 fn a_drained_partition_only_delays_the_pool() {
     offline("slurm::a_drained_partition_only_delays_the_pool", || {
         let site = SlurmSite::start("main");
@@ -119,6 +125,7 @@ fn a_drained_partition_only_delays_the_pool() {
 }
 
 #[test]
+#[long]
 fn memory_can_be_requested_per_cpu() {
     offline("slurm::memory_can_be_requested_per_cpu", || {
         let site = SlurmSite::start("main");

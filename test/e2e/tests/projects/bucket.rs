@@ -1,5 +1,7 @@
 //! Tests inputs, snapshots and credential renewal against a mock S3 server on loopback.
 
+use prism_test_kit::long;
+
 const SETUP: &str = r#"objects=~/bucket/team; mkdir -p $objects/inputs/{default,lab}; echo one > ~/access-key
 (cd && exec /usr/bin/python3 bucket.py) & soon test -s ~/bucket-url; url=$(< ~/bucket-url)
 export PRISM_BUCKET=$url/bucket/team PRISM_BUCKET_CREDENTIALS_URL=$url/credentials AWS_CONTAINER_AUTHORIZATION_TOKEN=pod
@@ -35,6 +37,7 @@ done"#,
 }
 
 #[test]
+#[long]
 fn a_snapshot_outlives_its_node() {
     bash(
         r#"server; worker far; far=$!; prismctl node cordon first

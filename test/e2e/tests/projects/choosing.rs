@@ -1,9 +1,13 @@
 //! Tests sweeps in a project: resuming the example, choosing the best point across seeds, the HTML
 //! report, and reusing beams (trials) when a sweep changes.
 
+use prism_test_kit::{long, needs};
+
 use super::bash;
 
 #[test]
+#[long]
+#[needs(jq, python_venv, scikit_learn)]
 fn the_example_resumes_after_a_kill_and_matches_a_manual_run() {
     bash(
         r#"prismctl example turbine; cd turbine
@@ -25,6 +29,7 @@ same "$(grep -o data:image/png ../report.html | wc -l)" 18"#,
 }
 
 #[test]
+#[long]
 fn the_best_point_has_the_best_mean_and_not_the_luckiest_seed() {
     bash(
         r#"echo 'case $1$PRISM_SEED in lucky0) v=9;; lucky*) v=0;; *) v=$((3 + PRISM_SEED));; esac; echo $1 > who; echo "{\"v\": $v, \"note\": \"<script>\"}"' > a.sh
@@ -48,6 +53,7 @@ it [1,2]; it [1,2,3] | grep '2 beams kept'"#,
 }
 
 #[test]
+#[long]
 fn changing_the_aggregate_or_adding_job_files_keeps_the_beams() {
     bash(
         r#"echo 'echo "{\"v\": $1}" | tee a' > beam.sh; echo false > sum.sh

@@ -1,8 +1,11 @@
 //! Tests environments and project directories on local and remote nodes.
 
+use prism_test_kit::{long, needs};
+
 use super::bash;
 
 #[test]
+#[long]
 fn the_active_virtualenv_is_mounted_read_only() {
     bash(
         r#"/usr/bin/python3 -m venv --without-pip ~/env
@@ -18,6 +21,7 @@ same "$(find $XDG_STATE_HOME -name own.py)" """#,
 }
 
 #[test]
+#[long]
 fn the_environment_and_project_are_uploaded_only_once() {
     bash(
         r#"/usr/bin/python3 -m venv --without-pip ~/env
@@ -34,6 +38,7 @@ same "$(it 2> ~/said | xargs)" "mine $(cksum < other) link other"; ends 1 grep '
 }
 
 #[test]
+#[long]
 fn a_token_without_host_access_uploads_its_environment() {
     bash(
         r#"/usr/bin/python3 -m venv --without-pip ~/env
@@ -47,6 +52,7 @@ same "$(prismctl run --python ~/env -- tool)" mine"#,
 }
 
 #[test]
+#[long]
 fn files_accepts_globs_with_many_matches() {
     bash(
         r#"mkdir many; touch many/{1..1500}.csv many/no.txt
@@ -56,6 +62,8 @@ fails '*.tsv' job 'files: ["many/*.tsv"]' 'command: ls'"#,
 }
 
 #[test]
+#[long]
+#[needs(node)]
 fn environments_can_include_a_directory_under_home() {
     bash(
         r#"mkdir -p ~/js/node_modules/own; echo 'module.exports = 7' > ~/js/node_modules/own/index.js
@@ -64,6 +72,7 @@ same "$(job 'environments: [~/js/node_modules]' 'resources: {memory: 2Gi}' "comm
 }
 
 #[test]
+#[long]
 fn an_unschedulable_job_is_rejected_immediately() {
     bash(
         r#"server
@@ -71,12 +80,13 @@ fails resources prismctl job submit --memory 900Ti -- true
 fails 'allow unsandboxed' prismctl job submit --isolation none -- true
 fails resources prismctl job submit --gpu 60 -- true
 fails 'lacks the device' prismctl job submit --device scope -- true
-same "$(prismctl job ls -o json | jq '.items | length')" 0
+same "$(prismctl job ls -o json | field 'len(items)')" 0
 prismctl job submit --queue --memory 900Ti -- true"#,
     );
 }
 
 #[test]
+#[long]
 fn editable_packages_skip_ignored_files_and_edits_start_a_new_run() {
     bash(
         r#"/usr/bin/python3 -m venv --without-pip ~/env; site=$(echo ~/env/lib/*/site-packages)
@@ -90,6 +100,7 @@ same "$(prismctl job logs it --task 1 | xargs)" '2 flat setup.py'"#,
 }
 
 #[test]
+#[long]
 fn scripts_work_in_a_symlinked_virtualenv() {
     bash(
         r#"mkdir ~/disk; ln -s disk ~/scratch; /usr/bin/python3 -m venv --without-pip ~/scratch/env; ln -s ~/disk/env .venv; echo .venv > .gitignore
@@ -99,6 +110,7 @@ same "$(prismctl run --project . -- .venv/bin/tool)" 7"#,
 }
 
 #[test]
+#[long]
 fn a_server_that_joins_later_gets_the_projects() {
     bash(
         r#"server; echo of-the-project > a; prismctl job submit --project . --queue --gpu 60 -- cat a
@@ -109,6 +121,7 @@ soon grep -rq of-the-project ~/data"#,
 }
 
 #[test]
+#[long]
 fn git_tracked_files_and_user_site_packages_are_included() {
     bash(
         r#"site=$(/usr/bin/python3 -m site --user-site || :); mkdir -p $site src/data data; echo n = 7 > $site/own.py

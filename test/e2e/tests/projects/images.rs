@@ -1,5 +1,7 @@
 //! Tests pulling and caching images from registries.
 
+use prism_test_kit::long;
+
 use super::bash;
 
 #[test]
@@ -13,6 +15,7 @@ same "$(prismctl run --image turbine:latest -- sh -c 'echo $WHICH')" 'turbine Tr
 }
 
 #[test]
+#[long]
 fn pulls_use_docker_credentials() {
     bash(
         r#"registry
@@ -23,6 +26,7 @@ prismctl run --image $at/private -- sh -c 'test -e /private'"#,
 }
 
 #[test]
+#[long]
 fn invalid_registry_responses_leave_no_image() {
     bash(
         r#"registry; server
@@ -38,6 +42,7 @@ same "$(prismctl image ls | grep $at; find $XDG_DATA_HOME -name escaped -o -path
 }
 
 #[test]
+#[long]
 fn a_node_tries_its_peers_before_the_registry() {
     bash(
         r#"registry; server; prismctl image pull $at/one; rm ~/asked
@@ -48,6 +53,7 @@ same "$(sb exec box -- sh -c 'echo $WHICH')" 'one True'; test ! -e ~/asked"#,
 }
 
 #[test]
+#[long]
 fn a_full_cache_evicts_unused_images() {
     bash(
         r#"registry; server --image-cache 1Mi
@@ -60,6 +66,7 @@ touch ~/rebuilt; prismctl run --image $at/two -- sh -c 'test -e /two' "#,
 }
 
 #[test]
+#[long]
 fn a_snapshot_pins_its_image_and_a_rejected_removal_keeps_the_tag() {
     bash(
         r#"server --image-cache 1Mi; registry
@@ -70,6 +77,7 @@ sb create --snapshot saved; prismctl run --image $at/one -- sh -c :"#,
 }
 
 #[test]
+#[long]
 fn registry_credentials_on_the_server_suffice_for_a_worker() {
     bash(
         r#"registry; mkdir login; echo "{\"auths\": {\"$at\": {\"auth\": \"$(printf me:word | base64)\"}}}" > login/config.json
@@ -80,6 +88,7 @@ soon prismctl image rm $at/private; prismctl image pull $at/private"#,
 }
 
 #[test]
+#[long]
 fn a_sweep_is_not_extended_after_its_image_changes() {
     bash(
         r#"registry; it() { echo "{sweep: it, image: '$at/one', command: 'echo \$WHICH', space: {x: $1}}" > it.yaml; prismctl run it.yaml; }

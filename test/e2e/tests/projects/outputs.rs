@@ -1,5 +1,7 @@
 //! Tests task output files.
 
+use prism_test_kit::long;
+
 use super::bash;
 
 #[test]
@@ -12,11 +14,12 @@ prismctl job files it -d got
 same "$(cat got/*/*.txt | xargs)" '0 1 2'; seq 100000 | cmp - got/2/out/same
 same "$(find $XDG_DATA_HOME -size 588895c -printf '%i\n' | sort -u | wc -l)" 1
 api=$(grep -o 'http://127[0-9.:]*' ~/first.log | tail -1); token=$(prismctl token create reader --role viewer)
-same "$(curl -sf -r 2-5 -H "Authorization: Bearer $token" "$api/api/v1/jobs/it/file?task=1&path=out/same" | xargs)" '2 3'"#,
+same "$(http-request -f -H 'Range: bytes=2-5' -H "Authorization: Bearer $token" "$api/api/v1/jobs/it/file?task=1&path=out/same" | xargs)" '2 3'"#,
     );
 }
 
 #[test]
+#[long]
 fn outputs_of_a_failed_task_are_kept_with_on_failure() {
     bash(
         r#"ends 1 job 'outputs: [a]' 'command: echo 1 > a; false'
@@ -27,6 +30,7 @@ prismctl job files it -d got; same "$(cat got/a)" 2"#,
 }
 
 #[test]
+#[long]
 fn a_link_out_of_the_sandbox_is_refused() {
     bash(
         r#"echo of-the-host > ~/mine
@@ -40,6 +44,7 @@ ends 1 grep -rs of-the-host . $XDG_STATE_HOME/prism/cache"#,
 }
 
 #[test]
+#[long]
 fn outputs_in_a_bucket_survive_the_loss_of_their_node() {
     bash(
         r#"registry; export AWS_ACCESS_KEY_ID=a AWS_SECRET_ACCESS_KEY=b PRISM_BUCKET=http://$at/bucket/team
@@ -52,6 +57,7 @@ prismctl job files it -d got; seq 2000000 | cmp - got/a"#,
 }
 
 #[test]
+#[long]
 fn output_dirs_exist_without_files_from_manual_runs() {
     bash(
         r#"mkdir -p out/{plots,step-5} models; touch out/{plots,step-5}/old models/a.pt last.ckpt; echo models > .gitignore

@@ -1,8 +1,11 @@
 //! Registry certificates, redirects, rate limits and the image size limit.
 
+use prism_test_kit::needs;
+
 use super::bash;
 
 #[test]
+#[needs(openssl)]
 fn a_self_signed_registry_works_once_trusted() {
     bash(
         r#"openssl req -x509 -newkey ed25519 -nodes -subj /CN=registry -addext subjectAltName=IP:127.0.0.1 -keyout ~/registry.key -out ~/registry.crt
@@ -42,7 +45,7 @@ same "$(grep /blobs/ ~/asked)" ''"#,
 #[test]
 fn the_size_limit_applies_to_the_unpacked_image() {
     bash(
-        r#"registry; size=$(( $(stat -Lc %s "$(command -v busybox)") / 1024 ))
+        r#"registry; size=$(( $(find ~/image -type f -exec cat {} + | wc -c) / 1024 ))
 PRISM_MAX_IMAGE_SIZE=$((size - 1))Ki fails 'unpacks to more than' prismctl image pull $at/one
 PRISM_MAX_IMAGE_SIZE=$((size + 1))Ki prismctl image pull $at/one"#,
     );

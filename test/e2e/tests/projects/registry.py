@@ -1,4 +1,7 @@
-"""A registry whose repositories behave as they are called, and a bucket. Writes its address to `address` and its requests to `asked`."""
+"""A registry whose repositories behave as they are called, and a bucket. Writes its address to `address` and its requests to `asked`.
+
+Every image has the files of the directory `image`, which holds the host's shell.
+"""
 import base64
 import gzip
 import hashlib
@@ -6,8 +9,8 @@ import io
 import json
 import os
 import platform
-import shutil
 import ssl
+import subprocess
 import tarfile
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from urllib.parse import parse_qs, urlsplit
@@ -32,7 +35,7 @@ def image(name, arch):
     name = "rebuilt" if os.path.exists("rebuilt") else name
     raw = io.BytesIO()
     with tarfile.open(fileobj=raw, mode="w") as tar:
-        tar.add(shutil.which("busybox"), "bin/sh")
+        tar.add("image", ".")
         tar.addfile(tarfile.TarInfo("../../escaped" if name == "trick" else name))
     layer = keep("layer.v1.tar+gzip", gzip.compress(raw.getvalue(), 1, mtime=0))
     layer["size"] -= 100 * (name == "size")
@@ -92,6 +95,7 @@ class Handler(BaseHTTPRequestHandler):
     do_PUT = do_HEAD = do_GET
 
 
+subprocess.run(["bash", "-ec", ". ./host_image.sh; copy_programs image sh"], check=True)
 server = ThreadingHTTPServer(("127.0.0.1", 0), Handler)
 if os.path.exists("registry.crt"):
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)

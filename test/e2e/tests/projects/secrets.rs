@@ -1,5 +1,7 @@
 //! Tests passing secrets as environment variables and files.
 
+use prism_test_kit::long;
+
 use super::bash;
 
 #[test]
@@ -19,6 +21,7 @@ sb create --name box --secret api-key; inside 'test $API_KEY = open-sesame'; sb 
 }
 
 #[test]
+#[long]
 fn local_runs_support_secrets() {
     bash(
         r#"echo local-sesame-$$ | prismctl secret set key
@@ -30,6 +33,7 @@ prismctl secret rm key; fails 'secret set' prismctl run --secret key -- true"#,
 }
 
 #[test]
+#[long]
 fn secrets_and_volumes_are_namespaced_and_audited() {
     bash(
         r#"registry; server; prismctl namespace create other

@@ -1,5 +1,7 @@
 //! Tests named volumes.
 
+use prism_test_kit::{long, needs};
+
 use super::bash;
 
 #[test]
@@ -16,11 +18,12 @@ fails 'allow host-paths' job 'volumes: [sets]' 'command: ls'"#,
 }
 
 #[test]
+#[long]
 fn a_managed_volume_is_deleted_with_its_owner_unless_kept() {
     bash(
         r#"server
 job 'volumes: [{name: stays, size: 8Mi, keep: true}, {name: goes, size: 8Mi}]' 'command: echo 1 | tee stays/a goes/a'
-left() { same "$(prismctl volume ls -o json | jq -r '.items[].name')" "$1"; }; soon left stays
+left() { same "$(prismctl volume ls -o json | field 'volume.name for volume in items')" "$1"; }; soon left stays
 ends 1 job 'volumes: [{name: goes, size: 8Mi}]' 'command: exit 1'; left $'goes\nstays'; prismctl job rm it; soon left stays
 echo 'after: [typo]' >> it.yaml; fails typo prismctl job submit it.yaml; left stays
 fails 'not be saved' job 'volumes: [{name: a, size: 8Mi, at: out/a}]' 'outputs: [out]' 'command: ls'
@@ -32,14 +35,16 @@ prismctl volume rm stays; left """#,
 }
 
 #[test]
+#[long]
 fn a_directory_is_offered_only_while_it_exists() {
     bash(
-        r#"server --volume sets=sets; offered() { same "$(prismctl volume ls -o json | jq -r '.items[].name')" "$1"; }
+        r#"server --volume sets=sets; offered() { same "$(prismctl volume ls -o json | field 'volume.name for volume in items')" "$1"; }
 offered ""; mkdir sets; soon offered sets; rmdir sets; soon offered """#,
     );
 }
 
 #[test]
+#[long]
 fn work_does_not_wait_for_the_volume_of_a_node_that_is_removed() {
     bash(
         r#"server; worker far; prismctl node cordon far; prismctl volume create kept --size 1Mi --node far
@@ -50,10 +55,9 @@ fails 'volume kept' prismctl job wait it; fails 'no longer exists' prismctl job 
 }
 
 #[test]
+#[long]
+#[needs(root, namespaces)]
 fn work_cannot_create_setuid_files_where_other_accounts_could_run_them() {
-    if !rustix::process::geteuid().is_root() {
-        prism_test_kit::skip_optional!("needs root");
-    }
     // The test's own directory may be private, so the server gets a public one in a mount namespace.
     bash(
         r#"mkdir -p wrapper parent/sets; chmod 755 parent
@@ -88,6 +92,8 @@ same "$(stat -c %u sets sets/a | uniq)" $UID"#,
 }
 
 #[test]
+#[long]
+#[needs(namespaces)]
 fn tasks_find_the_node_that_has_a_path() {
     bash(
         r#"mkdir -p sets/a; server --allow-plain
@@ -103,13 +109,14 @@ fails 'does not exist on the node' job 'array: 12' 'volumes: [/srv/on-no-node]' 
 const DATABASE: &str = r#"echo '{workload: db, command: [sleep, "999"], volumes: [{name: db, at: /data, size: 8Mi, keep: true}]}' > db.yaml
 deploy() { prismctl workload apply db.yaml "$@"; }
 rows() { prismctl workload exec db -- "$@" /data/rows; }
-states() { same "$(prismctl volume ls -o json | jq -r '.items[].state' | xargs)" "$1"; }
+states() { same "$(prismctl volume ls -o json | field 'volume.state for volume in items' | xargs)" "$1"; }
 "#;
 
 #[test]
+#[long]
 fn a_lost_volume_is_recovered_when_its_node_rejoins() {
     let script = r#"server; worker far; far=$!; prismctl volume create db --size 8Mi --node far; deploy; rows touch
-id=$(prismctl volume get db -o json | jq -r .node_id)
+id=$(prismctl volume get db -o json | field node_id)
 prismctl node drain far; prismctl node rm far; kill $far; wait $far || true
 states LOST; fails --accept-data-loss deploy; prismctl explain db | grep 'db is lost'
 fails 'volume db is lost' job 'volumes: [{name: db, size: 8Mi, keep: true}]' 'command: ls'
@@ -118,6 +125,7 @@ prismctl ca allow "$id"; worker far; soon rows ls; prismctl workload rm db --vol
 }
 
 #[test]
+#[long]
 fn a_deleted_volume_is_replaced_only_on_request() {
     let script = r#"server; deploy; prismctl workload stop db; rm -r "$XDG_DATA_HOME/first/worker/volumes/default.db"
 fails 'volume db is lost' prismctl volume create db --size 9Mi; soon states LOST
@@ -126,6 +134,7 @@ fails --accept-data-loss deploy; deploy --accept-data-loss; states AVAILABLE"#;
 }
 
 #[test]
+#[long]
 fn an_archive_of_several_chunks_survives_import_backup_restore_and_export() {
     bash(
         r#"server; mkdir source; head -c 9000000 /dev/urandom > source/big

@@ -5,6 +5,7 @@ use std::fs;
 use std::sync::Arc;
 
 use prism_e2e::{Server, SharedServer, until};
+use prism_test_kit::{long, quick};
 use serde_json::{Value, json};
 
 use super::ISOLATION;
@@ -80,6 +81,7 @@ impl Drop for TestSandbox<'_> {
 }
 
 #[test]
+#[long]
 fn a_command_streams_its_output_and_ends_with_its_code() {
     let server = shared_server();
     let sandbox = TestSandbox::new(&server, json!({}));
@@ -88,6 +90,7 @@ fn a_command_streams_its_output_and_ends_with_its_code() {
 }
 
 #[test]
+#[quick]
 fn cli_exec_forwards_stdin_and_the_exit_code() {
     let server = shared_server();
     let id = server
@@ -216,6 +219,7 @@ fn paths_cannot_escape_a_sandbox() {
 }
 
 #[test]
+#[long]
 fn a_sandbox_sees_no_network_and_no_other_process() {
     let server = shared_server();
     let sandbox = TestSandbox::new(&server, json!({}));
@@ -236,6 +240,7 @@ fn a_sandbox_sees_no_network_and_no_other_process() {
 }
 
 #[test]
+#[long]
 fn sandboxes_restored_from_a_snapshot_are_independent_copies() {
     let server = shared_server();
     let sandbox = TestSandbox::new(&server, json!({}));
@@ -268,6 +273,7 @@ fn sandboxes_restored_from_a_snapshot_are_independent_copies() {
 }
 
 #[test]
+#[long]
 fn a_sandbox_expires_after_its_timeout() {
     let server = shared_server();
     // A microVM can expire before it has booted.
@@ -283,6 +289,7 @@ fn a_sandbox_expires_after_its_timeout() {
 }
 
 #[test]
+#[long]
 fn an_exec_accepts_input_and_signals() {
     let server = shared_server();
     let sandbox = TestSandbox::new(&server, json!({}));

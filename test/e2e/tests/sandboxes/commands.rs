@@ -4,9 +4,13 @@
 //! sandbox`, `inside` runs a script in `box`, and `soon` retries until success. `same` asserts
 //! equality, `ends` an exit code, and `fails` an error message.
 
+use prism_test_kit::{long, needs};
+
 use super::{ISOLATION, with_box};
 
 #[test]
+#[long]
+#[needs(procps)]
 fn sigint_and_sigquit_reach_the_foreground_child() {
     with_box(
         r#"
@@ -21,6 +25,8 @@ done
 }
 
 #[test]
+#[long]
+#[needs(procps)]
 fn time_limit_and_kill_stop_exactly_the_process_tree_of_the_command() {
     with_box(
         r#"
@@ -35,6 +41,8 @@ ends 137 sb attach box "$id"; inside '! pgrep -x sleep && pgrep tail'
 }
 
 #[test]
+#[long]
+#[needs(procps)]
 fn closing_the_terminal_sends_sighup() {
     with_box(
         r#"
@@ -56,6 +64,7 @@ soon inside '! pgrep -x sleep'
 }
 
 #[test]
+#[long]
 fn a_background_process_can_print_after_its_terminal_session_ends() {
     with_box(
         r#"
@@ -66,6 +75,7 @@ inside 'touch go'; soon inside 'test -e printed'
 }
 
 #[test]
+#[long]
 fn ctrl_c_stops_the_calling_shell_loop() {
     with_box(
         r#"
@@ -88,6 +98,7 @@ for verb in ["sandbox exec box", "job submit --wait", "run"]:
 }
 
 #[test]
+#[long]
 fn stdout_and_stderr_keep_their_order_when_merged() {
     with_box(
         r#"
@@ -98,6 +109,7 @@ same "$(inside 'echo out; echo err >&2' 2> /dev/null)" out
 }
 
 #[test]
+#[long]
 fn old_output_is_dropped_at_the_limit_and_reported() {
     with_box(
         r#"
@@ -109,6 +121,7 @@ soon fails dropped sb attach box "$first"; fails dropped sb logs box --exec "$fi
 }
 
 #[test]
+#[long]
 fn env_comes_from_the_caller_and_env_files() {
     with_box(
         r#"
@@ -119,6 +132,7 @@ same "$(B=ours sb exec --env-file .env -e B box -- printenv A B | xargs)" 'x y o
 }
 
 #[test]
+#[long]
 fn a_command_that_calls_ptrace_traceme_exits_normally() {
     with_box(
         r#"
@@ -128,6 +142,7 @@ ends 7 sb exec box -- python3 -c 'import ctypes, os; ctypes.CDLL(None).ptrace(0,
 }
 
 #[test]
+#[long]
 fn a_user_has_a_home_and_sudo_where_sandboxes_have_users() {
     with_box(
         r#"
@@ -146,6 +161,7 @@ fails denied as_user 'touch /etc/f'; fails 'only root' inside 'sudo -u nobody su
 }
 
 #[test]
+#[long]
 fn commands_do_not_inherit_ignored_signals_from_the_server() {
     prism_e2e::Server::not_started(prism_e2e::TestEnv::new()).bash(&ISOLATION.script(
         r#"
@@ -158,6 +174,7 @@ sb rm box; kill $!; wait
 }
 
 #[test]
+#[long]
 fn output_through_process_substitution_is_not_lost_at_exit() {
     // Retry, because on a busy machine the logging process may miss the deadline for late output.
     with_box(
@@ -166,6 +183,7 @@ fn output_through_process_substitution_is_not_lost_at_exit() {
 }
 
 #[test]
+#[long]
 fn the_working_directory_accepts_tilde_and_relative_paths() {
     with_box(
         r#"same "$(sb exec -w '~' box -- pwd) $(sb exec -w src box -- pwd)" '/root /work/src'"#,
@@ -173,6 +191,7 @@ fn the_working_directory_accepts_tilde_and_relative_paths() {
 }
 
 #[test]
+#[long]
 fn a_user_can_edit_earlier_uploads_and_use_sudo_with_any_path() {
     with_box(
         r#"
@@ -186,6 +205,7 @@ same "$(inside 'su - root -c "sudo id -u"')" 0
 }
 
 #[test]
+#[long]
 fn shared_memory_is_empty_at_each_start() {
     with_box(
         r#"
@@ -196,11 +216,13 @@ sb stop box; sb start box; same "$(inside 'ls -A /dev/shm/; ls')" kept
 }
 
 #[test]
+#[long]
 fn a_command_accepts_thousands_of_arguments() {
     with_box(r#"same "$(sb exec box -- sh -c 'echo $#' sh $(seq -f 'src/file-%g.py' 5000))" 5000"#);
 }
 
 #[test]
+#[long]
 fn a_command_interrupted_by_a_sandbox_stop_fails() {
     with_box(
         r#"
@@ -211,6 +233,7 @@ soon inside 'test -e begun'; sb stop box; ends 143 wait $command
 }
 
 #[test]
+#[long]
 fn utf8_split_across_writes_arrives_intact() {
     let server = with_box("");
     let code = "import os, time\nall = '日本語'.encode() * 1000\nfor at in range(0, 9000, 1000): os.write(1, all[at:at + 1000]); time.sleep(0.05)";
@@ -229,6 +252,7 @@ fn utf8_split_across_writes_arrives_intact() {
 }
 
 #[test]
+#[long]
 fn a_login_shell_reads_profile_d() {
     with_box(
         r#"same "$(inside 'echo export A=1 > /etc/profile.d/a.sh; bash -lc "printenv A"')" 1"#,
@@ -236,6 +260,7 @@ fn a_login_shell_reads_profile_d() {
 }
 
 #[test]
+#[long]
 fn an_oom_kill_is_reported_only_to_the_affected_command() {
     with_box(
         r#"other=$(sb exec -d box -- sh -c 'while [ ! -e over ]; do sleep 0.1; done; exit 1')
@@ -245,6 +270,7 @@ inside 'touch over'; ends 1 sb attach box "$other" 2> said; same "$(cat said)" '
 }
 
 #[test]
+#[long]
 fn a_zero_timeout_means_no_limit() {
     let server = with_box(r#"sb exec --time-limit 0 box -- sleep 0.3"#);
     let body = serde_json::json!({"timeout": "0"});
@@ -270,6 +296,7 @@ fn the_end_of_input_reaches_a_command_on_a_terminal() {
 }
 
 #[test]
+#[long]
 fn input_for_a_finished_command_is_rejected() {
     with_box(
         r#"
@@ -280,6 +307,7 @@ fails 'accepts no input' sb attach -i box $id <<< two; same "$(sb logs box --exe
 }
 
 #[test]
+#[long]
 fn a_login_shell_has_a_utf8_locale_and_cannot_read_shadow() {
     with_box(
         r#"
@@ -292,6 +320,7 @@ same "$(sb exec -u user box -- sudo grep -c ^root: /etc/shadow)" 1
 }
 
 #[test]
+#[long]
 fn a_command_whose_stdout_closes_exits_with_141() {
     with_box(
         r#"
@@ -302,6 +331,8 @@ ends 141 first
 }
 
 #[test]
+#[long]
+#[needs(procps)]
 fn typeahead_arrives_and_hangup_spares_disowned_jobs() {
     with_box(
         r#"
@@ -323,6 +354,7 @@ soon inside '! pgrep -fx "sleep 902"'; inside 'pgrep -fx "sleep 901"'
 }
 
 #[test]
+#[long]
 fn sighup_is_repeated_if_the_command_survives_it() {
     with_box(
         r#"
@@ -343,6 +375,7 @@ timeout 60 python3 window.py; soon inside 'test -e ended'
 }
 
 #[test]
+#[long]
 fn exec_warns_only_if_background_output_will_be_discarded() {
     with_box(
         r#"

@@ -1,8 +1,11 @@
 //! Tests that file copies either complete or report an error.
 
+use prism_test_kit::{long, quick};
+
 use super::{ISOLATION, with_box};
 
 #[test]
+#[long]
 fn a_directory_survives_a_round_trip() {
     with_box(
         r#"
@@ -17,6 +20,7 @@ same "$(list back)" "$(list tree)"
 }
 
 #[test]
+#[long]
 fn sources_and_targets_use_scp_syntax() {
     with_box(
         r#"
@@ -30,6 +34,7 @@ inside 'echo one > c'; { sb cp box:c -; echo two; } > both; same "$(xargs < both
 }
 
 #[test]
+#[long]
 fn a_file_replaced_during_a_copy_is_read_consistently() {
     with_box(
         r#"
@@ -44,6 +49,7 @@ done
 }
 
 #[test]
+#[long]
 fn a_copy_fails_on_concurrent_overwrites_but_not_appends() {
     with_box(
         r#"
@@ -64,6 +70,7 @@ fails 'changed while it was being read' meanwhile 'rm begun; until test -e begun
 }
 
 #[test]
+#[long]
 fn a_copy_never_follows_sandbox_symlinks_on_the_host() {
     with_box(
         r#"
@@ -76,6 +83,7 @@ sb cp box:d .; same "$(cat outside/key d/way/key | xargs)" 'secret other'
 }
 
 #[test]
+#[quick]
 fn archives_transfer_over_http_and_changes_are_audited() {
     let server = with_box(
         "mkdir d; echo one > d/f; sb cp d box:; sb snapshot box --name s; sb snapshot --rm s",
@@ -95,6 +103,7 @@ fn archives_transfer_over_http_and_changes_are_audited() {
 }
 
 #[test]
+#[long]
 fn a_name_conflict_is_reported_and_the_rest_is_copied() {
     with_box(
         r#"mkdir -p p/z; echo file > p/data; echo in > p/z/in; inside 'mkdir -p p/data p/z; touch p/data/x; echo out > p/z/out'
@@ -104,6 +113,7 @@ same "$(cat p/z/out) $(inside 'cat p/z/in')" 'out in'"#,
 }
 
 #[test]
+#[long]
 fn intermediate_dirs_inherit_the_owner_of_their_parent() {
     with_box(
         r#"inside 'mkdir home; chown 900 home || true'; touch f; sb cp f box:home/.config/app/
@@ -112,6 +122,7 @@ same "$(inside 'find home -printf "%U\\n" | sort -u | wc -l')" 1"#,
 }
 
 #[test]
+#[long]
 fn rapid_copies_invalidate_mtime_based_caches() {
     with_box(
         r#"
@@ -126,6 +137,7 @@ done
 }
 
 #[test]
+#[long]
 fn an_explicit_symlink_destination_is_followed() {
     with_box(
         r#"
@@ -136,6 +148,7 @@ sb cp box:made link; test -L link; same "$(cat real)" new
 }
 
 #[test]
+#[long]
 fn a_missing_source_is_reported_and_the_rest_is_copied() {
     with_box(
         r#"
@@ -146,6 +159,7 @@ fails '*.pdf' sb cp 'box:*.{csv,pdf,png}' got/; same "$(ls got | xargs)" 'a.csv 
 }
 
 #[test]
+#[long]
 fn failed_uploads_are_reported_and_the_rest_is_copied() {
     with_box(
         r#"
@@ -157,6 +171,7 @@ same "$(sb exec small -- find . -type f | sort | xargs)" './p/z ./run-10:30.log'
 }
 
 #[test]
+#[long]
 fn rapid_http_writes_invalidate_mtime_based_caches() {
     let server = with_box("");
     for n in 1..=4 {
@@ -172,6 +187,7 @@ fn rapid_http_writes_invalidate_mtime_based_caches() {
 }
 
 #[test]
+#[long]
 fn uploads_and_hard_links_respect_the_disk_limit() {
     let server = with_box(
         r#"sb create --name small --disk 20Mi
@@ -193,6 +209,7 @@ fails 'not enough space' sb cp p small:; same "$(sb exec small -- ls p)" z"#,
 }
 
 #[test]
+#[long]
 fn a_second_copy_updates_a_read_only_directory() {
     with_box(
         r#"inside 'mkdir -p out/mod; echo 1 > out/mod/f; chmod 555 out/mod'; sb cp box:out .
@@ -203,6 +220,7 @@ same "$(cat out/mod/f) $(stat -c %a out/mod)" '22 555'; chmod u+w out/mod"#,
 
 /// The pause exceeds the server's usual timeout for stalled readers.
 #[test]
+#[long]
 fn a_paused_reader_receives_the_whole_file() {
     with_box(
         r#"inside 'head -c 60000000 /dev/zero > f'
@@ -211,6 +229,7 @@ same "$(sb cp box:f - | { sleep 63; wc -c; })" 60000000"#,
 }
 
 #[test]
+#[long]
 fn a_second_copy_updates_directory_modes() {
     with_box(
         r#"
@@ -221,6 +240,7 @@ same "$(inside 'stat -c %a p p/own /srv' | xargs)" '700 700 755'
 }
 
 #[test]
+#[long]
 fn subsecond_mtimes_are_preserved() {
     with_box(
         r#"
@@ -234,6 +254,7 @@ done
 }
 
 #[test]
+#[long]
 fn a_bumped_mtime_survives_the_next_copy() {
     with_box(
         r#"
@@ -245,6 +266,7 @@ same "$(inside 'python3 -c "import m; print(m.v)"')" 2
 }
 
 #[test]
+#[long]
 fn every_skipped_path_is_listed_or_counted() {
     with_box(
         r#"mkdir p; touch p/{a,b}; inside 'mkdir -p p/{a,b} p/many{1..300}'
@@ -254,6 +276,7 @@ touch p/many{1..300}; fails ' more; all other files' sb cp p box:"#,
 }
 
 #[test]
+#[long]
 fn a_single_directory_becomes_a_missing_destination() {
     with_box(
         r#"
@@ -268,6 +291,7 @@ sb cp box:new/f one/; test -f one/f
 }
 
 #[test]
+#[long]
 fn volume_flags_mount_host_directories() {
     ISOLATION
         .start_server(&["--allow-plain"])

@@ -1,6 +1,10 @@
 //! Tests many small sandboxes on one node.
 
+use prism_test_kit::every_test;
+
 use super::with_box;
+
+every_test!(long);
 
 #[test]
 fn idle_sandboxes_reserve_no_cpu() {

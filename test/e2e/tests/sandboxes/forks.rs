@@ -1,6 +1,7 @@
 //! Tests the layers that forks, and sandboxes from one snapshot, share.
 
 use prism_e2e::Server;
+use prism_test_kit::long;
 
 /// `at SANDBOX LINE` runs a line, `listing SANDBOX` describes the files, and `copies NAME N` counts a file on the node.
 const HELPERS: &str = r#"
@@ -63,6 +64,7 @@ inside 'kill -USR1 $(cat pid)'; soon inside 'grep 2 f'; at $(sb fork box) 'grep 
 }
 
 #[test]
+#[long]
 fn renames_and_deletions_survive_many_generations_and_a_snapshot() {
     with_box(
         r#"

@@ -4,9 +4,13 @@
 //! sandbox`, `inside` runs a script in `box`, and `soon` retries until success. `same` asserts
 //! equality, and `fails` asserts an error message.
 
+use prism_test_kit::{long, needs};
+
 use super::with_box;
 
 #[test]
+#[long]
+#[needs(procps)]
 fn a_stopped_sandbox_keeps_its_name_and_its_files() {
     with_box(
         r#"
@@ -21,6 +25,7 @@ soon bash -c '! find .. -path "*/upper/work/f" -o -name disk.ext4 | grep .'
 }
 
 #[test]
+#[long]
 fn programs_can_save_their_work_when_the_lifetime_expires() {
     with_box(
         r#"
@@ -33,6 +38,8 @@ sb start box; same "$(inside 'cat f')" saved
 }
 
 #[test]
+#[long]
+#[needs(procps)]
 fn above_the_disk_limit_writes_fail_and_nothing_is_lost() {
     with_box(
         r#"
@@ -46,6 +53,7 @@ inside 'rm large'; inside 'echo more > small; grep work f; pgrep sleep'
 }
 
 #[test]
+#[long]
 fn a_snapshot_has_a_name_and_belongs_to_its_namespace() {
     with_box(
         r#"
@@ -62,6 +70,7 @@ sb stop box; sb start box; inside 'grep work f'
 }
 
 #[test]
+#[long]
 fn files_survive_a_reboot() {
     // For a microVM, the kill is a power cut, which loses unsynced writes.
     let mut server =
@@ -85,24 +94,21 @@ with open("worker/sandboxes/journal", "r+b") as f:
     f.seek(0); f.write(head + zlib.crc32(head).to_bytes(4, "little"))'"#;
 
 #[test]
+#[long]
 fn reloading_an_image_does_not_affect_sandboxes_or_snapshots() {
-    with_box(
+    with_box(concat!(
+        include_str!("../host_image.sh"),
         r#"
-load() {
-    echo $1 > version; tar -cf layer.tar --owner=0 --group=0 version
-    echo '{"rootfs": {"type": "layers", "diff_ids": ["sha256:'$(sha256sum layer.tar | cut -c-64)'"]}}' > config.json
-    config=$(sha256sum config.json | cut -c-64).json; mv config.json $config
-    echo '[{"Config": "'$config'", "Layers": ["layer.tar"]}]' > manifest.json
-    tar -cf image.tar manifest.json $config layer.tar; prismctl image load $PWD/image.tar --name tools
-}
+load() { mkdir -p image; echo $1 > image/version; load_directory image tools; }
 load 1; soon sb create --name old --image tools; sb stop old; sb snapshot old --name base
 load 2; sb start old; sb create --name twin --snapshot base; sb create --name new --image tools
 same "$(for s in old twin new; do sb cp $s:/version -; done | xargs)" '1 1 2'
 "#,
-    );
+    ));
 }
 
 #[test]
+#[long]
 fn a_drain_lists_data_stored_only_on_that_node() {
     with_box(
         r#"
@@ -114,6 +120,7 @@ grep 'files of sandbox box' said; grep 'snapshot base' said
 }
 
 #[test]
+#[long]
 fn programs_save_their_work_when_the_server_stops() {
     let mut server = with_box(
         r#"sb exec -d box -- bash -c 'trap "sleep 0.3; touch saved; exit" TERM; touch up; sleep 600 & wait'; soon inside 'ls up'"#,
@@ -124,6 +131,8 @@ fn programs_save_their_work_when_the_server_stops() {
 }
 
 #[test]
+#[long]
+#[needs(procps)]
 fn programs_save_their_work_when_the_machine_shuts_down() {
     let server = with_box(
         r#"sb exec -d box -- bash -c 'trap "sleep 0.5; touch saved; exit" TERM; touch up; sleep 600 & wait'; soon inside 'ls up'"#,
@@ -138,6 +147,7 @@ prismctl job get long | grep -E 'COMPLETED|RUNNING|QUEUED'",
 }
 
 #[test]
+#[long]
 fn only_one_of_two_concurrent_snapshots_gets_the_name() {
     with_box(
         r#"inside 'head -c 20M /dev/urandom > big'
@@ -147,6 +157,7 @@ same "$(sb snapshot --ls | grep -c base)" 1"#,
 }
 
 #[test]
+#[long]
 fn an_exhausted_quota_is_reported_promptly() {
     with_box(
         "prismctl namespace set default --sandboxes 1
@@ -155,6 +166,7 @@ fails 'sandboxes 1 of 1' timeout 60 prismctl sandbox create",
 }
 
 #[test]
+#[long]
 fn a_snapshot_completes_if_its_sandbox_is_removed_concurrently() {
     with_box(
         r#"

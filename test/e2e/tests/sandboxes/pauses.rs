@@ -1,8 +1,11 @@
 //! Tests pausing sandboxes, by request and by policy.
 
+use prism_test_kit::long;
+
 use super::with_box;
 
 #[test]
+#[long]
 fn a_time_limit_stops_during_a_pause() {
     with_box(
         r#"

@@ -1,8 +1,11 @@
 //! Tests port forwarding into and out of sandboxes.
 
+use prism_test_kit::long;
+
 use super::with_box;
 
 #[test]
+#[long]
 fn a_forwarded_port_works_until_its_sandbox_stops() {
     with_box(
         r#"
@@ -32,6 +35,7 @@ peer = socket.create_connection(("127.0.0.1", 7000)); peer.sendall(bytes(5000000
 }
 
 #[test]
+#[long]
 fn the_port_of_a_killed_forward_can_be_reused() {
     with_box(
         r#"

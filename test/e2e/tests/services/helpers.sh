@@ -1,14 +1,16 @@
 # Helpers for tests of the service network. Each test has its own network namespace, so ports are fixed.
 export PRISM_ALLOW_PLAIN=true PRISM_HTTP_LISTEN=127.0.0.1:8880 PRISM_HTTPS_LISTEN=127.0.0.1:8443
 start_server() { first "$@"; export XDG_CONFIG_HOME=$PWD/s1; healthy s1 s1; }
-fetch() { curl -fsS --max-time 60 "$@"; }
+fetch() { http-request -f "$@"; }
+# For TLS, cookies and other features that only curl has.
+curl_fetch() { curl -fsS --max-time 60 "$@"; }
 # Stops a node's daemon, instances, proxy and router.
 power_off() { halt "$1"; prismd end --data-dir="$1/data"; }
 
 # workload NAME FIELDS [FLAGS]
 # Without cgroups, the memory limit also counts the stacks of the server's threads.
 workload() {
-    echo "--- {workload: $1, python: none, files: [server.py, client.py], resources: {memory: 512Mi}, grace: 1s,
+    echo "--- {workload: $1, python: none, files: [server.py, client.py, http-request], resources: {memory: 512Mi}, grace: 1s,
         update: {min_healthy: 100ms}, $2}" | wl apply - "${@:3}"
 }
 # web VERSION FIELDS [FLAGS]. $startup is an optional command to run first.
@@ -19,7 +21,7 @@ web() {
 exposed="publish: ['8080:8000'], routes: [{host: web.test, port: 8000}]"
 start_client() { workload client "command: exec sleep 900${1:+, $1}"; }
 in_client() { wl exec client -- "$@"; }
-client_gets() { same "$(in_client curl -fsS --max-time 60 "$1")" "$2"; }
+client_gets() { same "$(in_client ./http-request -f "$1")" "$2"; }
 
 # start_load MODE ADDRESS [PREFIX...] runs client.py until stop_load, which fails if any request failed.
 loads=()

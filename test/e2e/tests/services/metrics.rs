@@ -1,6 +1,10 @@
 //! Tests the history of a service's resource use and requests.
 
+use prism_test_kit::every_test;
+
 use super::{AS_ROOT, run_as};
+
+every_test!(long, needs(root));
 
 /// Sends a good and a failing request to the route and to the published port.
 const REQUESTS: &str = r#"send() {

@@ -1,6 +1,7 @@
 //! Tests a service whose replicas run on a `command` pool. The machines open no port.
 
 use prism_e2e::TestEnv;
+use prism_test_kit::{long, needs};
 
 use super::{AS_ROOT, run_as};
 
@@ -37,6 +38,8 @@ same "$(logs | grep -c 'on slot 1')" 2
 "#;
 
 #[test]
+#[long]
+#[needs(root)]
 fn a_service_scales_onto_a_pool_and_back_and_fails_no_request() {
     let provider = TestEnv::repo("examples/pool-provider/provider.py");
     run_as(AS_ROOT, &format!("provider='{provider}'{SCALING}"));

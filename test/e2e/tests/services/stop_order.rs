@@ -10,11 +10,12 @@ client() {
     wl apply - << END
 workload: client
 python: none
+files: [http-request]
 grace: 10m
 depends_on: [web]
 update: {min_healthy: 100ms}
 command: |
-  trap 'test -e /tmp/quick || sleep $1; echo saved-to-\$(curl -fsS -m 30 web:8000); exit' TERM
+  trap 'test -e /tmp/quick || sleep $1; echo saved-to-\$(./http-request -f -m 30 web:8000); exit' TERM
   echo started; while :; do sleep 0.1; done
 END
     soon says started wl logs client

@@ -1,5 +1,7 @@
 //! Tests traffic during updates, restarts and scaling.
 
+use prism_test_kit::{long, needs};
+
 use super::{AS_ROOT, AS_USER, THREE_NODES, run_as};
 
 const UPDATES: &str = "start_server; start_client; twenty_updates 'ports: 8000'";
@@ -10,11 +12,15 @@ fn twenty_rolling_updates_under_load_fail_no_request() {
 }
 
 #[test]
+#[long]
+#[needs(root)]
 fn an_ordinary_accounts_rolling_updates_fail_no_request() {
     run_as(AS_USER, UPDATES);
 }
 
 #[test]
+#[long]
+#[needs(iptables)]
 fn rolling_updates_across_nodes_fail_no_request() {
     let lines = "start_client 'constraints: {node.name: w1}'
 twenty_updates 'spread: node, constraints: {node.name: [w1, w2]}'";
@@ -22,6 +28,7 @@ twenty_updates 'spread: node, constraints: {node.name: [w1, w2]}'";
 }
 
 #[test]
+#[needs(iptables)]
 fn tcp_and_udp_reach_a_node_behind_nat() {
     let lines = r#"start_client 'constraints: {node.name: w1}'
 web v1 "publish: ['8080:8000', '8080:8000/udp'], constraints: {node.name: w2}"
@@ -60,6 +67,8 @@ soon client_gets web:8000 v1"#,
 }
 
 #[test]
+#[long]
+#[needs(root)]
 fn a_session_wakes_a_workload_and_keeps_it_awake() {
     run_as(
         AS_ROOT,
@@ -82,6 +91,8 @@ sleeps; client_gets web:8000 v1"#,
 }
 
 #[test]
+#[long]
+#[needs(root)]
 fn replicas_follow_open_requests() {
     run_as(
         AS_ROOT,

@@ -40,7 +40,7 @@ commit 'Add likes'; head=$(git -C stack rev-parse HEAD)
 stack get guestbook --webhook -o json > webhook
 echo "{\"ref\": \"refs/heads/main\", \"after\": \"$head\"}" > push.json
 push() {
-    fetch --json @push.json -H 'X-GitHub-Event: push' "$(field url < webhook)" \
+    fetch -d @push.json -H 'Content-Type: application/json' -H 'X-GitHub-Event: push' "$(field url < webhook)" \
         -H "X-Hub-Signature-256: sha256=$(openssl dgst -sha256 -hmac "$1" -r push.json | cut -d ' ' -f 1)"
 }
 fails 401 push wrong-secret; push "$(field secret < webhook)"

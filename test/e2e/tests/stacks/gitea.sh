@@ -18,7 +18,7 @@ END
 "$gitea" admin user create --username anna --password test-password --email anna@example.test --must-change-password=false
 "$gitea" web &>> gitea.log & gitea_pid=$!
 site=http://anna:test-password@127.0.0.1:3000
-gitea_api() { fetch "$site/api/v1/$1" "${@:2}"; }
+gitea_api() { curl_fetch "$site/api/v1/$1" "${@:2}"; }
 soon gitea_api version; gitea_api user/repos --json '{"name": "shop", "private": true}'
 
 # push VERSION. The commit message has characters that a form must encode.

@@ -12,7 +12,7 @@ deploy() {
     team stack up -f stack/compose.yaml -f stack/team.yaml
 }
 route() { echo "x-prism: {routes: [{host: $1, port: 8080, tls: {cert: cert, key: key}}]}"; }
-site() { fetch --cacert cert.pem --resolve book.red.test:8443:127.0.0.1 https://book.red.test:8443/; }
+site() { curl_fetch --cacert cert.pem --resolve book.red.test:8443:127.0.0.1 https://book.red.test:8443/; }
 
 openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=book -keyout key.pem -out cert.pem \
     -addext subjectAltName=DNS:book.red.test -addext basicConstraints=CA:FALSE

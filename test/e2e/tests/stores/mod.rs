@@ -1,21 +1,13 @@
 //! Tests against real Vault and MinIO servers, each in a network namespace with only loopback.
 
-use std::path::Path;
-
 use prism_e2e::TestEnv;
 use prism_e2e::net::{connect_machines, run_in_netns};
+use prism_test_kit::{every_test, needs};
 
-const VAULT: &[&str] = &["/opt/prism-test/servers/bin/vault", "/usr/bin/openssl"];
-const MINIO: &[&str] = &[
-    "/opt/prism-test/servers/bin/minio",
-    "/opt/prism-test/moto/bin/python",
-];
+every_test!(group(networks), long, needs(root, iproute2));
 
 /// Runs the function of `script` that has the test's name.
-fn run(programs: &[&str], script: &str, test: &str) {
-    if let Some(missing) = programs.iter().find(|path| !Path::new(path).exists()) {
-        prism_test_kit::skip!("no {missing}; sudo scripts/setup-test-host installs it");
-    }
+fn run(script: &str, test: &str) {
     run_in_netns(&format!("stores::{test}"), || {
         connect_machines(&[], "ip link set lo up").expect("loopback starts");
         let env = TestEnv::new();
@@ -27,63 +19,63 @@ fn run(programs: &[&str], script: &str, test: &str) {
 }
 
 #[test]
+#[needs(openssl, vault)]
 fn the_vault_guide_issues_and_rotates_certificates() {
     run(
-        VAULT,
         include_str!("vault.sh"),
         "the_vault_guide_issues_and_rotates_certificates",
     );
 }
 
 #[test]
+#[needs(grpcurl, openssl, vault)]
 fn grpc_works_with_certificates_from_vault() {
     run(
-        &[VAULT, &["/opt/prism-test/tools/bin/grpcurl"]].concat(),
         include_str!("vault.sh"),
         "grpc_works_with_certificates_from_vault",
     );
 }
 
 #[test]
+#[needs(openssl, vault)]
 fn vault_is_verified_with_the_system_roots() {
     run(
-        VAULT,
         include_str!("vault.sh"),
         "vault_is_verified_with_the_system_roots",
     );
 }
 
 #[test]
+#[needs(openssl, vault)]
 fn secrets_are_read_from_the_same_paths_as_vault_kv() {
     run(
-        VAULT,
         include_str!("vault.sh"),
         "secrets_are_read_from_the_same_paths_as_vault_kv",
     );
 }
 
 #[test]
+#[needs(minio, moto)]
 fn a_prefix_names_the_same_objects_as_in_boto() {
     run(
-        MINIO,
         include_str!("minio.sh"),
         "a_prefix_names_the_same_objects_as_in_boto",
     );
 }
 
 #[test]
+#[needs(minio, moto)]
 fn objects_under_the_encoded_prefix_stay_readable() {
     run(
-        MINIO,
         include_str!("minio.sh"),
         "objects_under_the_encoded_prefix_stay_readable",
     );
 }
 
 #[test]
+#[needs(minio, moto)]
 fn minio_verifies_single_and_multipart_uploads() {
     run(
-        MINIO,
         include_str!("minio.sh"),
         "minio_verifies_single_and_multipart_uploads",
     );

@@ -1,12 +1,13 @@
 //! Tests that repeated sweeps reuse and build on earlier results.
 
 use prism_e2e::{Server, TestEnv, until};
-use prism_test_kit::assert_contains;
+use prism_test_kit::{assert_contains, long};
 use serde_json::json;
 
 use super::{SWEEP_TIMEOUT, beam_fields, beams, run, write_sweep};
 
 #[test]
+#[long]
 fn an_extended_file_runs_only_new_and_failed_beams() {
     let (local, server) = (TestEnv::new(), Server::start());
     for env in [&local, &server.place] {
@@ -46,6 +47,7 @@ fn an_extended_file_runs_only_new_and_failed_beams() {
 }
 
 #[test]
+#[long]
 fn an_extended_search_passes_its_best_point_to_the_next_job() {
     let (local, server) = (TestEnv::new(), Server::start());
     for env in [&local, &server.place] {
@@ -125,6 +127,7 @@ say acc $X; say age $(wc -l < "$PRISM_CHECKPOINT")"#;
 }
 
 #[test]
+#[long]
 fn a_sweep_that_finished_detached_is_shown_and_not_rerun() {
     let server = Server::start();
     let file = write_sweep(
@@ -151,6 +154,7 @@ fn a_sweep_that_finished_detached_is_shown_and_not_rerun() {
 }
 
 #[test]
+#[long]
 fn an_interrupted_sweep_can_finish_with_partial_results() {
     let env = TestEnv::new();
     let file = write_sweep(
@@ -176,6 +180,7 @@ fn an_interrupted_sweep_can_finish_with_partial_results() {
 }
 
 #[test]
+#[long]
 fn a_dependent_job_resumes_only_while_the_best_point_is_unchanged() {
     let (local, server) = (TestEnv::new(), Server::start());
     for env in [&local, &server.place] {
@@ -201,6 +206,7 @@ fn a_dependent_job_resumes_only_while_the_best_point_is_unchanged() {
 }
 
 #[test]
+#[long]
 fn a_mistyped_value_that_was_corrected_is_left_out() {
     let env = TestEnv::new();
     let file = |values: &str| {
@@ -222,6 +228,7 @@ fn a_mistyped_value_that_was_corrected_is_left_out() {
 }
 
 #[test]
+#[long]
 fn a_bayesian_search_repeats_no_point_after_its_keys_are_reordered() {
     TestEnv::new().bash(r#"file() { printf 'sweep: s\ncommand: [echo, "{\\"acc\\": {x}}"]\nobjective: {maximize: acc}\nspace: {%s}\nsearch: {bayes: %s}\n' "$@" > s.yaml; }
 file 'x: [1, 2, 3, 4], a: [p, q, r]' 8; prismctl run s.yaml
@@ -240,6 +247,7 @@ fails 'in the command or in env' prismctl run t.yaml"#);
 }
 
 #[test]
+#[long]
 fn a_failing_value_can_be_removed_from_a_bayesian_search() {
     let env = TestEnv::new();
     let file = |values: &str, points: u32| {
@@ -259,6 +267,7 @@ fn a_failing_value_can_be_removed_from_a_bayesian_search() {
 }
 
 #[test]
+#[long]
 fn a_bayesian_search_over_shifted_values_runs_the_new_ones() {
     let env = TestEnv::new();
     let file = |values| {

@@ -1,12 +1,13 @@
 //! Tests that a sweep selects the best beam and returns complete results, however beams print and exit.
 
 use prism_e2e::{Server, TestEnv};
-use prism_test_kit::assert_contains;
+use prism_test_kit::{assert_contains, long};
 use serde_json::json;
 
 use super::{beam_fields, run, write_sweep};
 
 #[test]
+#[long]
 fn all_result_formats_are_ranked_with_failed_and_diverged_beams_last() {
     let env = TestEnv::new();
     let script = r#"case $X in
@@ -36,6 +37,7 @@ fn all_result_formats_are_ranked_with_failed_and_diverged_beams_last() {
 }
 
 #[test]
+#[long]
 fn a_large_table_has_every_beam() {
     let server = Server::start();
     let file = write_sweep(
@@ -56,6 +58,7 @@ fn a_large_table_has_every_beam() {
 }
 
 #[test]
+#[long]
 fn a_beam_with_long_lines_is_stopped_and_has_time_to_save() {
     let env = TestEnv::new();
     let script = r#"trap 'sleep 1; say saved true; exit 1' TERM
@@ -73,6 +76,7 @@ say acc "$X, \"layers\": [$(seq -s, 5000)]"; [ $X = 2 ] || { sleep 600 & wait; }
 }
 
 #[test]
+#[long]
 fn partial_results_count_when_a_time_limit_or_budget_expires() {
     for time in ["early_stop: {after: 5s}", "budget: 5s"] {
         let env = TestEnv::new();
@@ -90,6 +94,7 @@ fn partial_results_count_when_a_time_limit_or_budget_expires() {
 }
 
 #[test]
+#[long]
 fn common_mistakes_are_reported() {
     let rule = "early_stop: {halving: {rounds: 1, metric: loss";
     for (script, settings, code, expected) in [
@@ -124,6 +129,7 @@ fn common_mistakes_are_reported() {
 }
 
 #[test]
+#[long]
 fn nested_fields_become_columns_and_an_early_stopped_best_is_flagged() {
     let env = TestEnv::new();
     let script = r#"say acc $X; [ $X = 3 ] || sleep 600; say acc '1, "val": {"loss": 7}'"#;
@@ -155,6 +161,7 @@ fn a_misnamed_metric_is_reported_even_with_a_best_beam() {
 }
 
 #[test]
+#[long]
 fn null_is_skipped_only_when_it_marks_a_gap_between_measurements() {
     let env = TestEnv::new();
     let space = "space: {x: ['1', 'null 2 null', '3 null', 'null 4 NaN null']}";
@@ -166,6 +173,7 @@ fn null_is_skipped_only_when_it_marks_a_gap_between_measurements() {
 }
 
 #[test]
+#[long]
 fn env_uses_point_values_and_omits_inactive_parameters() {
     let env = TestEnv::new();
     let settings = "env: {A: '{x}0', B: '{y}'}\nspace: {x: [1, 2], y: {choice: [5], when: {x: 2}}}";
@@ -177,6 +185,7 @@ fn env_uses_point_values_and_omits_inactive_parameters() {
 }
 
 #[test]
+#[long]
 fn refining_a_list_into_steps_runs_only_new_points() {
     let env = TestEnv::new();
     let first = run(
@@ -195,6 +204,7 @@ fn refining_a_list_into_steps_runs_only_new_points() {
 }
 
 #[test]
+#[long]
 fn ineffective_early_stopping_is_explained() {
     let message_for = |script, stop, code| {
         let env = TestEnv::new();
@@ -216,6 +226,7 @@ fn ineffective_early_stopping_is_explained() {
 }
 
 #[test]
+#[long]
 fn a_condition_on_a_range_compares_numerically() {
     let env = TestEnv::new();
     let space =
@@ -225,6 +236,7 @@ fn a_condition_on_a_range_compares_numerically() {
 }
 
 #[test]
+#[long]
 fn warns_about_a_metric_lost_to_log_truncation() {
     let env = TestEnv::new();
     let script = "say acc $X; [ $X = 1 ] || yes $(seq -s. 300) | head -c 40000000";
@@ -234,6 +246,7 @@ fn warns_about_a_metric_lost_to_log_truncation() {
 }
 
 #[test]
+#[long]
 fn a_misspelled_placeholder_in_env_is_reported() {
     let env = TestEnv::new();
     let file = write_sweep(
@@ -249,6 +262,7 @@ fn a_misspelled_placeholder_in_env_is_reported() {
 }
 
 #[test]
+#[long]
 fn warns_about_a_final_result_with_a_text_prefix() {
     let env = TestEnv::new();
     let file = write_sweep(&env, "say acc 1; printf 'Final: '; say acc 2", "");
@@ -257,6 +271,7 @@ fn warns_about_a_final_result_with_a_text_prefix() {
 }
 
 #[test]
+#[long]
 fn unused_parameters_are_reported_before_and_after_the_run() {
     let env = TestEnv::new();
     let file = write_sweep(
@@ -276,6 +291,7 @@ fn unused_parameters_are_reported_before_and_after_the_run() {
 }
 
 #[test]
+#[long]
 fn a_list_search_needs_no_steps_and_a_text_aggregate_points_to_its_log() {
     let env = TestEnv::new();
     let settings = "space: {x: {uniform: [0, 1]}, n: {log_range: [1, 9]}, seed: [1, 2]}
@@ -292,6 +308,7 @@ search: {list: [{x: 0.3, n: 2}]}\naggregate: echo a table";
 }
 
 #[test]
+#[long]
 fn warns_about_results_on_stderr_and_ineffective_parameters() {
     let env = TestEnv::new();
     let script = "say acc 1; say acc $X; [ $X = 2 ] || say acc 9 >&2 # $PRISM_PARAM_wd";
@@ -307,6 +324,7 @@ fn warns_about_results_on_stderr_and_ineffective_parameters() {
 }
 
 #[test]
+#[long]
 fn the_budget_warning_persists_after_the_sweep_continues() {
     let env = TestEnv::new();
     let script = "say acc $X; [ $X = 2 ] || sleep 600";
@@ -351,6 +369,7 @@ fn a_misnamed_metric_is_reported_despite_other_warnings_and_extensions() {
 }
 
 #[test]
+#[long]
 fn a_diverged_population_member_is_withdrawn_from_table_and_aggregate() {
     let env = TestEnv::new();
     let script = "[ $X$PRISM_PARAM_GENERATION = 92 ] && X=NaN; say acc $X";
@@ -382,6 +401,7 @@ else trap 'touch meet/stopped; exit' TERM; until [ -e meet/first ]; do sleep 0.1
 }
 
 #[test]
+#[long]
 fn wait_and_run_exit_alike_for_a_sweep_with_unranked_beams() {
     let server = Server::start();
     let file = write_sweep(&server.place, "say other 1", "");
@@ -399,6 +419,7 @@ fn wait_and_run_exit_alike_for_a_sweep_with_unranked_beams() {
 }
 
 #[test]
+#[long]
 fn adding_a_point_to_an_exhausted_search_is_rejected() {
     let env = TestEnv::new();
     let file = |list| {
@@ -419,6 +440,7 @@ fn adding_a_point_to_an_exhausted_search_is_rejected() {
 }
 
 #[test]
+#[long]
 fn warns_when_only_an_earlier_attempt_printed_the_metric() {
     let env = TestEnv::new();
     let script = "[ $PRISM_TASK_ATTEMPT = 2 ] || { say acc 1; exit 1; }";

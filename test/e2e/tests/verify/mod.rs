@@ -1,6 +1,9 @@
 //! Tests jobs with `verify: 2` on a server and a worker.
 
 use prism_e2e::TestEnv;
+use prism_test_kit::every_test;
+
+every_test!(group(cluster));
 
 /// `verified NAME COMMAND [FIELDS [FLAGS]]` submits a job.
 const VERIFIED: &str = r#"

@@ -5,7 +5,7 @@ add_repository() { prismctl repository add main "${1:-$PWD/repository}" --passph
 restic() {
     "$restic" --no-cache --password-file passphrase --repo "${location:-repository}/${part:-namespaces/default}" "$@"
 }
-backup_ids() { volume backups "${1:-data}" -o json | jq -r '.items[].id'; }
+backup_ids() { volume backups "${1:-data}" -o json | field 'backup.id for backup in items'; }
 # directory NODE [VOLUME]
 directory() { echo "$PWD/$1/data/worker/volumes/default.${2:-data}"*/data; }
 runs_on() { soon says "RUNNING .* $1 " wl get "${2:-web}"; }

@@ -1,20 +1,18 @@
-//! Tests backups, moves and recovery of volumes. Each script has its own network namespace. Needs root.
-
-use std::path::Path;
+//! Tests backups, moves and recovery of volumes. Each script has its own network namespace.
 
 use prism_e2e::TestEnv;
+use prism_test_kit::{every_test, long, needs};
 
 use crate::attachments::{AS_ROOT, AS_USER, on_machine_as};
 use crate::services::{HELPERS, SHUTDOWN};
 use crate::workloads::script;
 
+every_test!(group(stacks), needs(namespaces));
+
 const RESTIC: &str = "/opt/prism-test/restic/bin/restic";
 const MINIO: &str = "/opt/prism-test/servers/bin/minio";
 
 fn run(account: &str, name: &str) {
-    if !Path::new(RESTIC).exists() {
-        prism_test_kit::skip!("no {RESTIC}; sudo scripts/setup-test-host installs it");
-    }
     // The ordinary account may be unable to read the checkout.
     let prepare = format!(
         "cp '{}'/* .",
@@ -26,26 +24,35 @@ fn run(account: &str, name: &str) {
 }
 
 #[test]
+#[needs(restic)]
 fn prism_and_restic_restore_owners_links_and_holes() {
     run(AS_ROOT, "restore");
 }
 
 #[test]
+#[long]
+#[needs(root, minio, restic)]
 fn an_ordinary_account_backs_up_and_restores() {
     run(AS_USER, "restore");
 }
 
 #[test]
+#[long]
+#[needs(root, minio, restic)]
 fn a_cluster_restore_finds_volumes_newer_than_its_state() {
     run(AS_ROOT, "later-volumes");
 }
 
 #[test]
+#[long]
+#[needs(root, minio, restic)]
 fn a_cluster_restore_searches_a_repository_that_was_added_later() {
     run(AS_ROOT, "later-repository");
 }
 
 #[test]
+#[long]
+#[needs(root, minio, restic)]
 fn a_cluster_restore_refuses_a_damaged_namespace() {
     run(AS_ROOT, "damaged-namespace");
 }
@@ -71,6 +78,7 @@ fn an_ordinary_account_exports_and_imports() {
 }
 
 #[test]
+#[needs(root)]
 fn bad_input_leaves_the_volume_untouched() {
     run(AS_ROOT, "bad-input");
 }
@@ -86,45 +94,58 @@ fn an_ordinary_account_moves_and_drains() {
 }
 
 #[test]
+#[long]
+#[needs(root, minio, restic)]
 fn a_lost_node_is_recovered_and_never_serves_its_stale_copy() {
     run(AS_ROOT, "node-loss");
 }
 
 #[test]
+#[long]
+#[needs(root, minio, procps, restic)]
 fn a_killed_backup_thaws_the_service() {
     run(AS_ROOT, "killed");
 }
 
 #[test]
+#[long]
+#[needs(root, minio, procps, restic)]
 fn an_ordinary_accounts_killed_backup_thaws_the_service() {
     run(AS_USER, "killed");
 }
 
 #[test]
+#[long]
+#[needs(root, minio, restic)]
 fn a_schedule_runs_its_hook_and_expires_old_backups() {
     run(AS_ROOT, "schedule");
 }
 
 #[test]
+#[long]
+#[needs(root, iptables, jq, minio, restic, stack_example)]
 fn the_example_stack_survives_moves_and_the_loss_of_every_disk() {
-    if !Path::new(MINIO).exists() {
-        prism_test_kit::skip!("no {MINIO}; sudo scripts/setup-test-host installs it");
-    }
     run(AS_ROOT, "stack");
 }
 
 #[test]
+#[long]
+#[needs(root, minio, restic)]
 fn no_copy_fills_a_nodes_disk() {
     run(AS_ROOT, "full-disk");
 }
 
 #[test]
+#[long]
+#[needs(root, minio, restic)]
 fn a_drain_moves_a_stopped_sandbox() {
     run(AS_ROOT, "sandbox-drain");
     run(AS_USER, "sandbox-drain");
 }
 
 #[test]
+#[long]
+#[needs(root, minio, restic)]
 fn a_move_fails_if_its_service_crashes_on_the_target() {
     run(AS_ROOT, "move-crash");
 }

@@ -5,7 +5,7 @@ box exec -- sh -c 'echo first > note'; box stop
 id=$(box get -o json | field id)
 
 start_worker; prismctl node drain s1 --move-volumes
-same "$(box get -o json | jq -r '.id + " " + .node')" "$id w1"
+same "$(box get -o json | field 'id + " " + node')" "$id w1"
 
 # The files survive a restart of prismd before they are unpacked.
 halt w1; start w1; healthy s1 w1; soon box start

@@ -12,7 +12,7 @@ prismctl example hello-build; prismctl build hello-build -t site; apply "command
 echo '--- {sweep: grid, space: {x: [1, 2]}, command: "echo beam {x}"}' | prismctl apply - --wait
 prismctl exec box -- echo inside; prismctl wait "$(prismctl schedule run nightly)"; prismctl wait hello
 ends 124 prismctl agent wait greeter --time-limit 1ms; soon prismctl agent approve greeter; says Hello prismctl agent wait greeter
-same "$(prismctl ls --all -o json | jq -r '[.items[].kind] | unique | join(" ")')" 'agent build job sandbox schedule sweep workload'
+same "$(prismctl ls --all -o json | field '" ".join(sorted({item.kind for item in items}))')" 'agent build job sandbox schedule sweep workload'
 says 'task 3 of' prismctl logs hello.3; says 'beam 2' prismctl sweep logs grid --task 1
 says inside prismctl logs box; says UTC prismctl schedule logs nightly; says Z prismctl logs greeter --timestamps
 says COPY prismctl logs site --grep COPY --tail 1; prismctl wait web

@@ -7,7 +7,7 @@ serves() {
 }
 # The greeting identifies this test's processes.
 web_servers() {
-    for candidate in $(pgrep -f '^(python3 -u -m http.server|httpd -f) ' || true); do
+    for candidate in $(find-pids '^(python3 -u -m http.server|httpd -f) ' || true); do
         if grep -qszx "GREETING=.* from $$" "/proc/$candidate/environ"; then echo "$candidate"; fi
     done
 }

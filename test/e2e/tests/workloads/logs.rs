@@ -1,6 +1,7 @@
 //! Tests logs that outlive their instances.
 
 use prism_e2e::TestEnv;
+use prism_test_kit::long;
 
 use super::{in_cluster, on_one_node, script};
 
@@ -44,6 +45,7 @@ soon grep -q last-line received; grep -qF 'first-line ***' received; wl rm web; 
 }
 
 #[test]
+#[long]
 fn an_offline_former_host_causes_a_warning() {
     in_cluster(
         r#"worker s1 w1; prismctl node cordon s1; apply "command: 'echo one; exec $nap'"

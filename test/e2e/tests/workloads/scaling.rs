@@ -1,8 +1,11 @@
 //! Tests autoscaling and preemption.
 
+use prism_test_kit::long;
+
 use super::{in_cluster, on_one_node};
 
 #[test]
+#[long]
 fn replicas_follow_cpu_use() {
     on_one_node(
         r#"mkdir -m 755 flags; touch flags/busy

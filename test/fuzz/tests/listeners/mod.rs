@@ -9,8 +9,12 @@ mod site;
 
 use std::time::{Duration, Instant};
 
+use prism_test_kit::{every_test, long};
+
 use net::Tally;
 use site::TestServers;
+
+every_test!(group(e2e));
 
 /// Maximum growth of the server's resident memory, in bytes.
 const GROWTH_BYTES_MAX: u64 = 64 << 20;
@@ -18,6 +22,7 @@ const GROWTH_BYTES_MAX: u64 = 64 << 20;
 const IDLE_WAIT: Duration = Duration::from_secs(11);
 
 #[test]
+#[long]
 fn listeners_reject_fuzzed_input_and_stay_healthy() {
     let servers = TestServers::start();
     let started = Instant::now();

@@ -57,22 +57,17 @@ impl DockerEngine {
         Self::launch(EngineVariant::Installed)
     }
 
-    /// Starts Docker 26 with the containerd image store and Buildx. Reports a skip if it is missing.
-    pub fn with_containerd_store() -> Option<Self> {
+    /// Starts Docker 26 with the containerd image store and Buildx.
+    pub fn with_containerd_store() -> Self {
         Self::launch_docker_26(EngineVariant::Docker26WithContainerdStore)
     }
 
-    /// Starts Docker 26 with its default image store and Buildx. Reports a skip if it is missing.
-    pub fn with_buildx() -> Option<Self> {
+    /// Starts Docker 26 with its default image store and Buildx.
+    pub fn with_buildx() -> Self {
         Self::launch_docker_26(EngineVariant::Docker26)
     }
 
-    fn launch_docker_26(variant: EngineVariant) -> Option<Self> {
-        if !Path::new(DOCKER_26).exists() {
-            let reason = "Docker 26 is missing; run `scripts/setup-test-host --long`";
-            prism_test_kit::report_skip(prism_test_kit::Requirement::Required, reason);
-            return None;
-        }
+    fn launch_docker_26(variant: EngineVariant) -> Self {
         let engine = Self::launch(variant);
         let client = engine.directory().join("client");
         fs::create_dir_all(&client).expect("create a directory");
@@ -81,7 +76,7 @@ impl DockerEngine {
             client.join("cli-plugins"),
         )
         .expect("link the plugins");
-        Some(engine)
+        engine
     }
 
     fn search_path(&self) -> String {

@@ -4,7 +4,7 @@ mod jobs;
 mod sweeps;
 
 use prism_spec::parse_file;
-use prism_test_kit::assert_contains;
+use prism_test_kit::{assert_contains, long};
 
 /// Parses and resolves a spec without any files, and returns the error message.
 fn error_message(name: &str, text: &[u8]) -> String {
@@ -192,6 +192,7 @@ fn binary_input_is_rejected() {
 }
 
 #[test]
+#[long]
 fn alias_bombs_and_oversized_documents_are_rejected() {
     let mut bomb = "a0: &a0 [x, x, x, x, x, x, x, x, x, x]\n".to_owned();
     for i in 1..12 {

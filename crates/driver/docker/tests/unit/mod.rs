@@ -6,3 +6,7 @@ mod network_resolver;
 mod network_sockets;
 mod translate;
 mod user;
+
+use prism_test_kit::every_test;
+
+every_test!(group(unit));

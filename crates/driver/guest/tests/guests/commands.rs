@@ -4,6 +4,7 @@ use std::io::Write;
 use std::net::Shutdown;
 use std::time::Duration;
 
+use prism_test_kit::long;
 use prism_types::{ExitStatus, RunNote, StopCause, with_user};
 use prism_vm_protocol::guest::{GuestSetup, Request};
 
@@ -116,6 +117,7 @@ fn the_process_limit_is_reported(guest: &Guest) {
 }
 
 #[test]
+#[long]
 fn the_output_of_a_busy_helper_arrives() {
     let guest = Guest::boot(GuestSetup::default());
     let script = "tick() { IFS=. read now rest < /proc/uptime; }; tick; end=$((now + 2))
@@ -124,6 +126,7 @@ fn the_output_of_a_busy_helper_arrives() {
 }
 
 #[test]
+#[long]
 fn the_guest_survives_full_shared_memory() {
     let guest = Guest::boot(GuestSetup::default());
     let fill = "dd if=/dev/zero of=/dev/shm/full bs=64k count=4096";

@@ -5,6 +5,7 @@ use std::net::Shutdown;
 use std::os::unix::net::{UnixListener, UnixStream};
 
 use prism_runtime::RuntimeError;
+use prism_test_kit::long;
 use prism_types::Endpoint;
 use prism_types::file_session::{SessionKind, frame};
 use prism_vm_protocol::guest::{FileRequest, GuestSetup, Reply, Request, Response};
@@ -12,6 +13,7 @@ use prism_vm_protocol::guest::{FileRequest, GuestSetup, Reply, Request, Response
 use super::fixture::Guest;
 
 #[test]
+#[long]
 fn files_and_channels_behave_as_in_a_sandbox() {
     let guest = Guest::boot(GuestSetup::default());
     a_written_file_is_read_back(&guest);

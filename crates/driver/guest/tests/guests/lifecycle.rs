@@ -3,10 +3,13 @@
 use prism_runtime::{
     ContainerSettings, MemoryMount, ProcessSettings, ResourceLimit, WorkloadOptions,
 };
+use prism_test_kit::every_test;
 use prism_types::{ExitStatus, RunNote, StopCause, with_user};
 use prism_vm_protocol::guest::*;
 
 use super::fixture::{Guest, finish};
+
+every_test!(long);
 
 fn file(path: &str, text: &str) -> Vec<CopiedFile> {
     vec![CopiedFile {

@@ -4,3 +4,7 @@ mod commands;
 mod files;
 mod fixture;
 mod lifecycle;
+
+use prism_test_kit::every_test;
+
+every_test!(group(guests), needs(qemu));

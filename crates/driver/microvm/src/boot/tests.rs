@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use prism_image::ext4;
+use prism_test_kit::needs;
 use rustix::fs::{CWD, FileType, Mode, XattrFlags};
 use tempfile::{TempDir, tempdir};
 
@@ -47,6 +48,7 @@ impl TwoLayers {
 }
 
 #[test]
+#[needs(e2fsprogs)]
 fn upper_layers_replace_and_hide_lower_files() {
     let layers = TwoLayers::new(&[
         "base/d/kept",
@@ -87,6 +89,7 @@ fn upper_layers_replace_and_hide_lower_files() {
 }
 
 #[test]
+#[needs(e2fsprogs)]
 fn symbolic_links_in_layers_are_not_followed() {
     let layers = TwoLayers::new(&["top/a/file", "base/b/file", "outside/secret"]);
     symlink("../outside", layers.path("base/a")).unwrap();
@@ -98,6 +101,7 @@ fn symbolic_links_in_layers_are_not_followed() {
 }
 
 #[test]
+#[needs(e2fsprogs)]
 fn files_keep_their_metadata_and_leave_the_sandbox_id_range() {
     let layers = TwoLayers::new(&["top/file", "base/lost+found/other"]);
     let file = layers.path("top/file");
@@ -117,6 +121,7 @@ fn files_keep_their_metadata_and_leave_the_sandbox_id_range() {
 }
 
 #[test]
+#[needs(e2fsprogs)]
 fn empty_disks_are_valid_and_sparse() {
     let dir = tempdir().unwrap();
     let (cache, disk) = (BootCache::new(dir.path().into()), dir.path().join("disk"));
@@ -152,6 +157,7 @@ fn a_disk_that_became_a_symbolic_link_is_not_copied() {
 }
 
 #[test]
+#[needs(namespaces)]
 fn the_stripped_init_runs_with_only_the_files_of_the_initramfs() {
     let dir = tempdir().unwrap();
     let init = std::env::current_exe().unwrap();

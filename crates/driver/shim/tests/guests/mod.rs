@@ -7,7 +7,10 @@ mod suspension;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use prism_test_kit::every_test;
 use tempfile::TempDir;
+
+every_test!(group(guests), long, needs(procps, qemu));
 
 const GUESTS: &str = "/opt/prism-test/guests";
 

@@ -5,9 +5,14 @@ use std::os::unix::fs::{MetadataExt, chown};
 use std::os::unix::net::UnixListener;
 use std::process::Command;
 
+use prism_test_kit::{every_test, long, needs};
 use rustix::process::{Resource, Rlimit, setrlimit};
 
+every_test!(group(guests));
+
 #[test]
+#[long]
+#[needs(qemu)]
 fn a_guests_file_operations_reach_the_host() {
     let dir = tempfile::tempdir().unwrap();
     let (share, root) = (dir.path().join("share"), dir.path().join("root"));

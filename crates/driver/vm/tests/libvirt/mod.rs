@@ -7,7 +7,7 @@ mod networks;
 
 use std::process::Command;
 
-use crate::support::Case;
+use crate::support::{Case, is_root};
 
 const WITH_LIBVIRT: &str = include_str!("../../../../../test/guests/with-libvirt.sh");
 /// Set inside the script's namespaces.
@@ -38,22 +38,22 @@ pub const CASES: &[Case] = isolated_cases![
     networks::an_operators_reservation_is_kept,
     networks::a_cloud_image_is_found_without_a_lease_and_powers_off,
 ];
+pub const DECLARATIONS: &[Case] = &[
+    declaration!("", long),
+    declaration!("", needs(libvirt, ssh)),
+    declaration!("a_vm_stopped_from_outside_is_lost_and_can_restart", quick),
+];
 
 fn is_isolated() -> bool {
     std::env::var_os(CONTROL_VARIABLE).is_some()
 }
 
-/// Only root can start the daemon. The harness repeats one test beside it as an ordinary user.
-pub fn root_only() -> Vec<String> {
-    let is_repeated = |name: &str| is_isolated() && name.starts_with("an_ordinary_user");
-    CASES
-        .iter()
-        .filter(|(name, _)| !is_repeated(name))
-        .map(|(name, _)| format!("{MODULE}::{name}"))
-        .collect()
-}
-
 fn run_isolated(name: &str, test: fn()) {
+    // Only root can start the daemon. The harness repeats one test beside it as an ordinary user.
+    let is_repeated = is_isolated() && name.starts_with("an_ordinary_user");
+    if !is_root() && !is_repeated {
+        prism_test_kit::skip_optional!("needs root");
+    }
     if is_isolated() {
         return test();
     }

@@ -14,11 +14,6 @@ use prism_store_kit::conformance::WINDOW;
 use prism_store_kit::etcd::{self, TIMEOUT};
 use proxy::Proxy;
 
-/// Whether etcd is installed.
-pub fn has_etcd() -> bool {
-    etcd::has_etcd()
-}
-
 /// A lease that is short enough for a test to wait until it expires.
 pub const SHORT_LEASE: Duration = Duration::from_secs(3);
 /// A lease that outlasts a slow disk and an election, for tests that are not about expiry.

@@ -78,9 +78,6 @@ async fn interrupt_commit_after(config: &Config, steps: usize) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_next_leader_recovers_a_large_commit_from_every_step() {
-    if !kit::has_etcd() {
-        prism_test_kit::skip!("etcd is not installed");
-    }
     let etcd = kit::Etcd::start(&[]);
     for steps in 0..=4 {
         let prefix = format!("p{steps}");
@@ -143,9 +140,6 @@ async fn the_next_leader_recovers_a_large_commit_from_every_step() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn etcd_rejects_writes_from_a_deposed_leader() {
-    if !kit::has_etcd() {
-        prism_test_kit::skip!("etcd is not installed");
-    }
     let etcd = kit::Etcd::start(&[]);
     // Without background tasks, this engine does not notice that the leader key was deleted.
     let engine = engine(&etcd.config("p")).await;

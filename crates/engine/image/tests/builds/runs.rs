@@ -3,6 +3,7 @@
 use std::os::unix::fs::PermissionsExt;
 
 use prism_dockerfile::{BindMount, RunMount};
+use prism_test_kit::needs;
 use rustix::fs::{CWD, FileType, Mode, XattrFlags};
 
 use super::*;
@@ -27,10 +28,8 @@ fn deletions_become_whiteouts_where_they_hide_something() {
 }
 
 #[test]
+#[needs(root)]
 fn owners_setuid_bits_and_capabilities_survive_a_commit_and_a_copy() {
-    if !rustix::process::geteuid().is_root() {
-        prism_test_kit::skip_optional!("needs root");
-    }
     const RANGE: u32 = 0x7_0000;
     let capability = |words: &[u32]| Vec::from_iter(words.iter().flat_map(|it| it.to_le_bytes()));
     let mut build = TestBuild::new(&[]);

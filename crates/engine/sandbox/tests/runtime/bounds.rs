@@ -78,29 +78,18 @@ pub fn each_limit_reports_its_own_stop_cause() {
 }
 
 /// Tests of runs that continue after a process was killed or a write failed.
-pub const CASES: &[Case] = &[
-    (
-        "a_task_that_outlives_an_oom_kill_is_stopped",
-        a_task_that_outlives_an_oom_kill_is_stopped,
-    ),
-    (
-        "an_oom_kill_takes_precedence_over_a_later_timeout",
-        an_oom_kill_takes_precedence_over_a_later_timeout,
-    ),
-    (
-        "a_full_tmpfs_fails_the_task_despite_exit_code_zero",
-        a_full_tmpfs_fails_the_task_despite_exit_code_zero,
-    ),
+pub const CASES: &[Case] = cases![
+    #[needs(root)]
+    a_task_that_outlives_an_oom_kill_is_stopped,
+    #[needs(root)]
+    an_oom_kill_takes_precedence_over_a_later_timeout,
+    a_full_tmpfs_fails_the_task_despite_exit_code_zero,
 ];
 
 /// A script that keeps running long after one of its processes is OOM-killed.
 const OUTLIVES_OOM_KILL: &str = "python3 -c 'x = bytearray(400 << 20)'; echo gone; sleep 100";
 
 fn a_task_that_outlives_an_oom_kill_is_stopped() {
-    if !is_root() {
-        // Without cgroups there are no OOM kills.
-        prism_test_kit::skip_optional!("needs root");
-    }
     let node = Node::new();
     for isolation in [Sandboxed, Plain] {
         let name = format!("bereft-{isolation:?}").to_lowercase();
@@ -113,9 +102,6 @@ fn a_task_that_outlives_an_oom_kill_is_stopped() {
 }
 
 fn an_oom_kill_takes_precedence_over_a_later_timeout() {
-    if !is_root() {
-        prism_test_kit::skip_optional!("needs root");
-    }
     let node = Node::new();
     let mut launch = node.task("late", Sandboxed, OUTLIVES_OOM_KILL);
     launch.limits.memory = Bytes(64 << 20);
@@ -175,9 +161,6 @@ while time.process_time() < end: pass'";
 }
 
 pub fn cpu_time_includes_children_that_nobody_waits_for() {
-    if !is_root() {
-        prism_test_kit::skip_optional!("needs root");
-    }
     let node = Node::new();
     let script = "exec python3 -c '
 import os, signal, time

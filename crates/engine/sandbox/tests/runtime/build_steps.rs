@@ -25,7 +25,9 @@ pub const CASES: &[Case] = cases![
     a_missing_bind_source_fails_the_build_step,
     a_build_cache_keeps_its_files_and_owner,
     a_build_cache_above_its_allowance_stops_the_step,
+    #[needs(root)]
     any_oom_kill_fails_a_build_step,
+    #[needs(root)]
     a_directory_renamed_by_a_build_step_is_copied_to_its_layer,
     a_task_runs_on_layers_over_the_host,
     layers_that_the_host_would_hide_are_refused,

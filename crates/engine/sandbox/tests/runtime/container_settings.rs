@@ -20,6 +20,7 @@ pub const CASES: &[Case] = cases![
     ulimits_and_capabilities_apply_to_the_program_and_its_execs,
     an_impossible_ulimit_fails_the_start,
     a_user_starts_with_all_capabilities_dropped,
+    #[needs(root)]
     the_stop_signal_arrives_without_the_kill_capability,
     a_main_program_can_have_a_terminal,
 ];

@@ -19,6 +19,7 @@ pub const CASES: &[Case] = cases![
     users_are_selected_by_name_or_number,
     an_unknown_user_fails_the_start,
     a_user_can_bind_port_80_and_open_dev_stdout,
+    #[needs(root)]
     the_user_of_an_exec_has_no_capabilities,
     an_empty_volume_gets_the_files_owner_and_mode_of_the_image,
     a_volume_that_the_image_lacks_belongs_to_the_user,

@@ -6,45 +6,21 @@ use prism_types::{Bytes, ExitStatus, StopCause};
 
 use crate::support::{Case, Node, id, is_root};
 
-pub const CASES: &[Case] = &[
-    (
-        "standard_system_facilities_are_available",
-        standard_system_facilities_are_available,
-    ),
-    (
-        "background_processes_can_keep_writing_output",
-        background_processes_can_keep_writing_output,
-    ),
-    (
-        "newly_installed_host_programs_are_visible",
-        newly_installed_host_programs_are_visible,
-    ),
-    (
-        "uploaded_directories_can_be_renamed",
-        uploaded_directories_can_be_renamed,
-    ),
-    (
-        "only_the_oom_victim_reports_out_of_memory",
-        only_the_oom_victim_reports_out_of_memory,
-    ),
-    (
-        "shared_memory_does_not_count_as_disk",
-        shared_memory_does_not_count_as_disk,
-    ),
-    (
-        "a_truncated_write_fails_the_task",
-        a_truncated_write_fails_the_task,
-    ),
-    ("packages_can_create_users", packages_can_create_users),
-    ("a_bad_shebang_is_explained", a_bad_shebang_is_explained),
-    (
-        "streams_can_be_opened_by_name",
-        streams_can_be_opened_by_name,
-    ),
-    (
-        "a_program_outside_the_sandbox_gets_a_hint",
-        a_program_outside_the_sandbox_gets_a_hint,
-    ),
+pub const CASES: &[Case] = cases![
+    standard_system_facilities_are_available,
+    background_processes_can_keep_writing_output,
+    #[needs(root)]
+    newly_installed_host_programs_are_visible,
+    #[needs(root)]
+    uploaded_directories_can_be_renamed,
+    #[needs(root)]
+    only_the_oom_victim_reports_out_of_memory,
+    shared_memory_does_not_count_as_disk,
+    a_truncated_write_fails_the_task,
+    packages_can_create_users,
+    a_bad_shebang_is_explained,
+    streams_can_be_opened_by_name,
+    a_program_outside_the_sandbox_gets_a_hint,
 ];
 
 /// Scripts often print errors by redirecting to `/dev/stderr`.
@@ -208,9 +184,6 @@ fn background_processes_can_keep_writing_output() {
 
 /// A supervisor keeps running across many package upgrades on its host.
 fn newly_installed_host_programs_are_visible() {
-    if !is_root() {
-        prism_test_kit::skip_optional!("needs root");
-    }
     if !std::path::Path::new("/etc/alternatives").is_dir() {
         prism_test_kit::skip!("/etc/alternatives does not exist");
     }
@@ -251,9 +224,6 @@ fn newly_installed_host_programs_are_visible() {
 
 /// Needs root, because rootless overlays cannot rename lower-layer directories.
 fn uploaded_directories_can_be_renamed() {
-    if !is_root() {
-        prism_test_kit::skip_optional!("needs root");
-    }
     let node = Node::new();
     let layer = node.dir.join("sent");
     std::fs::create_dir_all(layer.join("work/pkg")).unwrap();
@@ -269,9 +239,6 @@ fn uploaded_directories_can_be_renamed() {
 }
 
 fn only_the_oom_victim_reports_out_of_memory() {
-    if !is_root() {
-        prism_test_kit::skip_optional!("needs root");
-    }
     let node = Node::new();
     let mut sandbox = node.sandbox("box");
     sandbox.limits.memory = Bytes(64 << 20);

@@ -7,7 +7,7 @@ use prism_runtime::Isolation::{Plain, Sandboxed};
 use prism_runtime::{BootMs, RunEvent, Runtime};
 use prism_types::{ExitStatus, Millis, StopCause};
 
-use super::support::{Node, id, is_root, supervisor_of};
+use super::support::{Node, id, supervisor_of};
 
 pub fn stopping_allows_a_grace_period() {
     let node = Node::new();
@@ -314,9 +314,6 @@ pub fn nothing_leaks() {
 
 /// Any new supervisor on the host removes the cgroups of a killed one, but not those of a running one.
 pub fn cgroups_of_dead_supervisors_are_removed() {
-    if !is_root() {
-        prism_test_kit::skip_optional!("needs root");
-    }
     let alive = Node::new();
     alive.run(alive.task("a", Sandboxed, "true"));
     let dir = tempfile::tempdir().unwrap();

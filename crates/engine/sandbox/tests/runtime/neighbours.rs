@@ -8,19 +8,13 @@ use prism_types::{MilliCpu, Millis};
 
 use super::support::{Case, Node, id};
 
-pub const CASES: &[Case] = &[
-    (
-        "whole_cpus_are_dedicated_from_task_start",
-        whole_cpus_are_dedicated_from_task_start,
-    ),
-    (
-        "a_run_that_saturates_its_limit_is_pinned",
-        a_run_that_saturates_its_limit_is_pinned,
-    ),
-    (
-        "affinity_is_restored_when_the_supervisor_dies",
-        affinity_is_restored_when_the_supervisor_dies,
-    ),
+pub const CASES: &[Case] = cases![
+    whole_cpus_are_dedicated_from_task_start,
+    #[long]
+    #[needs(root)]
+    a_run_that_saturates_its_limit_is_pinned,
+    #[needs(root)]
+    affinity_is_restored_when_the_supervisor_dies,
 ];
 
 const BUSY_LOOP: [&str; 3] = [

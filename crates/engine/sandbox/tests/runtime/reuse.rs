@@ -10,31 +10,13 @@ use prism_types::{ExitStatus, MilliCpu, Millis, StopCause};
 use super::runs::{serial_task, wait_relaunching};
 use super::support::{Case, Node};
 
-pub const CASES: &[Case] = &[
-    (
-        "earlier_tmpfs_files_do_not_count_against_a_task",
-        earlier_tmpfs_files_do_not_count_against_a_task,
-    ),
-    (
-        "each_task_has_its_own_pid_hostname_and_files",
-        each_task_has_its_own_pid_hostname_and_files,
-    ),
-    (
-        "a_reused_init_follows_its_task_to_a_dedicated_cpu",
-        a_reused_init_follows_its_task_to_a_dedicated_cpu,
-    ),
-    (
-        "no_state_leaks_to_the_next_task",
-        no_state_leaks_to_the_next_task,
-    ),
-    (
-        "clearing_a_sandbox_spares_its_volumes",
-        clearing_a_sandbox_spares_its_volumes,
-    ),
-    (
-        "a_failure_or_stop_affects_only_one_task",
-        a_failure_or_stop_affects_only_one_task,
-    ),
+pub const CASES: &[Case] = cases![
+    earlier_tmpfs_files_do_not_count_against_a_task,
+    each_task_has_its_own_pid_hostname_and_files,
+    a_reused_init_follows_its_task_to_a_dedicated_cpu,
+    no_state_leaks_to_the_next_task,
+    clearing_a_sandbox_spares_its_volumes,
+    a_failure_or_stop_affects_only_one_task,
 ];
 
 /// Runs job `n` and asserts that all tasks succeed. Returns each task's init PID and stdout.
@@ -182,7 +164,10 @@ fn clearing_a_sandbox_spares_its_volumes() {
         ("/work/a/out", ""),
         // Avoid `mv`, which falls back to copy and delete if the rename fails, as for non-root
         // users before Linux 6.6.
-        ("/work/a/out", "perl -e 'rename a, b'"),
+        (
+            "/work/a/out",
+            r#"python3 -c 'import ctypes; ctypes.CDLL(None).rename(b"a", b"b")'"#,
+        ),
     ];
     for (n, (at, then)) in (1..).zip(cases) {
         let path = node.dir.join(format!("volume-{n}"));

@@ -9,24 +9,13 @@ use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit};
 
 use crate::support::{Case, Node, id, is_root};
 
-pub const CASES: &[Case] = &[
-    (
-        "many_tasks_run_under_a_low_process_limit",
-        many_tasks_run_under_a_low_process_limit,
-    ),
-    (
-        "many_tasks_run_under_a_low_open_file_limit",
-        many_tasks_run_under_a_low_open_file_limit,
-    ),
-    (
-        "a_failed_start_names_the_exhausted_limit",
-        a_failed_start_names_the_exhausted_limit,
-    ),
-    (
-        "starts_wait_for_process_capacity",
-        starts_wait_for_process_capacity,
-    ),
-    ("a_chroot_is_diagnosed", a_chroot_is_diagnosed),
+pub const CASES: &[Case] = cases![
+    many_tasks_run_under_a_low_process_limit,
+    many_tasks_run_under_a_low_open_file_limit,
+    a_failed_start_names_the_exhausted_limit,
+    starts_wait_for_process_capacity,
+    #[needs(root)]
+    a_chroot_is_diagnosed,
 ];
 
 /// Sets a soft limit on the node's supervisor and its children. Returns the previous limit.
@@ -50,12 +39,18 @@ fn limit(node: &Node, resource: Resource, max: Option<u64>) -> Option<u64> {
 
 /// Counts this account's processes and threads.
 fn process_count() -> u64 {
-    let uid = rustix::process::geteuid().as_raw().to_string();
-    let listed = Command::new("ps")
-        .args(["-L", "-o", "lwp=", "-U", &uid])
-        .output()
-        .unwrap();
-    listed.stdout.iter().filter(|byte| **byte == b'\n').count() as u64
+    let uid = rustix::process::geteuid().as_raw();
+    let threads = |process: std::fs::DirEntry| {
+        let status = std::fs::read_to_string(process.path().join("status")).ok()?;
+        let number = |name: &str| {
+            let values = status.lines().find_map(|line| line.strip_prefix(name))?;
+            values.split_whitespace().next()?.parse::<u64>().ok()
+        };
+        let is_pid = process.file_name().to_str()?.parse::<u32>().is_ok();
+        (is_pid && number("Uid:")? == u64::from(uid)).then(|| number("Threads:"))?
+    };
+    let processes = std::fs::read_dir("/proc").unwrap().flatten();
+    processes.filter_map(threads).sum()
 }
 
 /// Launches `count` concurrent tasks that each fork, and asserts that all succeed.
@@ -130,9 +125,6 @@ fn a_failed_start_names_the_exhausted_limit() {
 }
 
 fn a_chroot_is_diagnosed() {
-    if !is_root() {
-        prism_test_kit::skip_optional!("needs root");
-    }
     let dir = tempfile::tempdir().unwrap();
     std::fs::copy("/proc/self/exe", dir.path().join("tests")).unwrap();
     // The mounts disappear when the shell exits.

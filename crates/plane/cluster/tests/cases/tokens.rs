@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use prism_cluster::{MemberError, join};
 use prism_pki::{JoinSecret, JoinToken, Key, Pin, Role, request_pin};
+use prism_test_kit::long;
 use prism_types::{Millis, Reason, TokenId};
 use rcgen::SanType;
 use sha2::{Digest, Sha256};
@@ -194,6 +195,7 @@ async fn altered_tokens_are_rejected_without_leaking_the_secret() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[long]
 async fn a_single_use_token_admits_one_of_a_thousand_concurrent_joins() {
     let c = cluster_with(prism_cluster::PENDING_HANDSHAKES_MAX).await;
     // Limit concurrency so that handshakes finish before they time out.

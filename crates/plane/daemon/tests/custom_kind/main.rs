@@ -45,14 +45,11 @@ fn main() -> std::process::ExitCode {
     prism_sandbox::maybe_supervise();
     prism_data_task::maybe_data_task();
     prism_daemon::maybe_helper_process();
-    harness::run(
-        &[
-            ("custom_kind", CASES),
-            ("facets", facets::CASES),
-            ("data_tasks", data_tasks::CASES),
-        ],
-        &[],
-    )
+    harness::run(&[
+        ("custom_kind", CASES),
+        ("facets", facets::CASES),
+        ("data_tasks", data_tasks::CASES),
+    ])
 }
 
 fn a_kind_that_no_node_offers_is_refused() {

@@ -1,6 +1,7 @@
 //! Tests an agent's feed. Text needs a real node, so the end-to-end tests cover it.
 
 use prism_control::StepTap;
+use prism_test_kit::long;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -111,6 +112,7 @@ async fn a_live_feed_carries_steps_that_are_stashed_at_once_and_then_ends() {
 }
 
 #[tokio::test]
+#[long]
 async fn a_journal_longer_than_one_batch_arrives_whole() {
     let server = server().await;
     let client = Client::started(&server).await;
@@ -145,6 +147,7 @@ async fn a_reader_beyond_the_limit_is_refused_until_another_leaves() {
 }
 
 #[tokio::test]
+#[long]
 async fn a_stalled_reader_blocks_no_step_and_then_gets_each_once() {
     let server = server().await;
     let client = Client::started(&server).await;

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use prism_protocol::{NodeRpc, pair, rpc};
+use prism_test_kit::long;
 use prism_transport::{WireError, relay_control};
 use prism_types::*;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, duplex};
@@ -11,6 +12,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, duplex};
 use super::kit::{after_handshake, frame, sandbox, session_pair, started};
 
 #[tokio::test]
+#[long]
 async fn only_silent_peers_are_disconnected() {
     tokio::join!(
         keepalives_hold_an_idle_session_open(),

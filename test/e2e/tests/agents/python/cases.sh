@@ -5,9 +5,11 @@ start_server; soon grep -q Listening model.log
 
 # submit_python NAME ENVIRONMENT ARGUMENTS [FLAGS]
 submit_python() {
+    # Only the frameworks call the model. A network would need access to /dev/net/tun.
+    local network=; [ "$2" = none ] || network="network: ['host.prism.internal:8399'],"
     echo "{agent: $1, python: $2, command: [python3, $3], files: ['*.py'], idle_after: 500ms,
         env: {MODEL_URL: 'http://host.prism.internal:8399/v1', MODEL: stand-in, DO_NOT_TRACK: '1', LANGSMITH_TRACING: 'false'},
-        network: ['host.prism.internal:8399'], volumes: [{name: shared, at: /outside}], resources: {cpu: 500m, memory: 512Mi}}" > "$1.yaml"
+        $network volumes: [{name: shared, at: /outside}], resources: {cpu: 500m, memory: 512Mi}}" > "$1.yaml"
     agent run "$1.yaml" "${@:4}"
 }
 scenario() { submit_python "$1" none "scenarios.py, $1" "${@:2}"; }
@@ -15,22 +17,22 @@ distinct_prompts() { same "$(sort prompts | uniq -d)" ''; same "$(wc -l < prompt
 
 research() {
     says 'Summarise these 4 notes' agent run research.yaml
-    has research '[.fence, .usage.tokens]' '[2,60]'; distinct_prompts 6
+    has research '[fence, usage.tokens]' '[2,60]'; distinct_prompts 6
 }
 
 approval() {
     echo 'idle_after: 200ms' >> approval.yaml; agent run approval.yaml --detach
-    soon has approval '[.state, .instance]' '["WAITING",null]'
+    soon has approval '[state, instance]' '["WAITING",null]'
     agent approve approval; completes approval
-    has approval .result published; distinct_prompts 1
+    has approval result published; distinct_prompts 1
 }
 
 orchestrator() {
     agent run orchestrator.yaml
-    has orchestrator '[.result.findings[] | select(.loss < 0.1) | .strategy]' '["grid","random","climb"]'
+    has orchestrator '[found.strategy for found in result.findings if found.loss < 0.1]' '["grid","random","climb"]'
     for runner in grid random climb; do
         agent state orchestrator/$runner agent.db --out $runner.db
-        same "$(sqlite3 $runner.db 'SELECT count(*) FROM trials')" 12
+        same "$(sqlite-query $runner.db 'SELECT count(*) FROM trials')" 12
     done
     distinct_prompts 1
 }
@@ -44,7 +46,7 @@ replay() {
 races() {
     submit_python races none races.py --detach
     waits_in races last; agent send races hello; completes races
-    has races .result 'TimeoutError StepCancelled FileNotFoundError StepTimeout TimeoutError hello'
+    has races result 'TimeoutError StepCancelled FileNotFoundError StepTimeout TimeoutError hello'
 }
 
 actor() {
@@ -56,8 +58,8 @@ actor() {
 }
 
 queries() {
-    history() { same "$(agent call chat history | jq -Rr '. as $text | try fromjson catch $text')" "$1"; }
-    sleeps() { soon has chat '[.state, .instance]' '["WAITING",null]'; }
+    history() { same "$(agent call chat history | field it)" "$1"; }
+    sleeps() { soon has chat '[state, instance]' '["WAITING",null]'; }
     submit_python chat none queries.py --detach
     agent send chat '{"text": "hi"}' --subject say
     held_at draft; history hi; release draft
@@ -70,7 +72,7 @@ queries() {
 daemon_restart() {
     scenario patient --detach
     held_at step; crash s1; release step; serve s1
-    completes patient; has patient .fence 1; same "$(effects)" 'held after'
+    completes patient; has patient fence 1; same "$(effects)" 'held after'
 }
 
 cancellation() {
@@ -80,7 +82,7 @@ cancellation() {
 }
 
 resume() {
-    ends 1 scenario fragile; has fragile .state PARKED
+    ends 1 scenario fragile; has fragile state PARKED
     release transient; agent resume fragile; settles fragile FAILED
     release permanent; agent resume fragile; completes fragile
     same "$(effects)" 'transient transient transient permanent permanent'
@@ -94,30 +96,30 @@ external() {
     echo '{agent: remote, external: true}' > remote.yaml; agent run remote.yaml --detach
     ends 137 outside "$(context token)"
     agent send remote hello; outside "$(agent token remote --for program)"
-    has remote .result hello; same "$(effects)" '0 1 2 3'
+    has remote result hello; same "$(effects)" '0 1 2 3'
 }
 
 conformance() {
     submit_python suite $frameworks conformance.py
-    has suite '.result >= 58' true
+    has suite 'result >= 58' true
 }
 
 langgraph() {
     submit_python graph $frameworks graph.py
-    has graph .result '[4,8]'; distinct_prompts 8
+    has graph result '[4,8]'; distinct_prompts 8
     same "$(ls outside/*.killed | wc -l)" 3
 }
 
 pydantic_ai() {
     submit_python assistant $frameworks assistant.py
-    has assistant '[.result.output, .usage.tokens == .result.tokens]' '["Reply to: shipped",true]'; distinct_prompts 4
+    has assistant '[result.output, usage.tokens == result.tokens]' '["Reply to: shipped",true]'; distinct_prompts 4
     same "$(sort outside/effects | paste -sd ' ')" 'charged shipped streamed'
     same "$(ls outside/*.killed | wc -l)" 2
 }
 
 typed() {
-    submit_python typed none typed.py --detach; soon step_has typed outside .state WAITING
-    same "$(agent call typed/holder swap '{"choice": {"path": "y"}}' | jq -c .)" '{"path":"x"}'
+    submit_python typed none typed.py --detach; soon step_has typed outside state WAITING
+    same "$(agent call typed/holder swap '{"choice": {"path": "y"}}' | field it)" '{"path":"x"}'
     agent send typed bye; completes typed
 }
 
@@ -145,7 +147,7 @@ chat() {
 end_chat() {
     settles chat WAITING; say chat two; settles chat WAITING
     edit chat conversation.py s/brief/kind/; say chat styles bye; completes chat
-    has chat '.result | join(",")' "one,CancelledError,TimeoutError,FileNotFoundError,outage,$1,two,brief one/kind styles/kind"
+    has chat '",".join(result)' "one,CancelledError,TimeoutError,FileNotFoundError,outage,$1,two,brief one/kind styles/kind"
     lacks 'an earlier run cancelled' agent logs chat
 }
 
@@ -170,15 +172,15 @@ graph_resume() {
 
 upgrades() {
     submit_python mailer none 'mailer.py, first' --detach
-    agent send mailer one; agent send mailer two; soon has mailer '[.state, .steps]' '["WAITING",5]'
+    agent send mailer one; agent send mailer two; soon has mailer '[state, steps]' '["WAITING",5]'
     sed -i s/first/renamed/ mailer.yaml; agent upgrade mailer.yaml; agent send mailer three
-    settles mailer PARKED; has mailer .reason diverged
+    settles mailer PARKED; has mailer reason diverged
     sed -i s/renamed/patched/ mailer.yaml; agent upgrade mailer.yaml; agent resume mailer
-    soon has mailer .state WAITING; agent send mailer bye; completes mailer
+    soon has mailer state WAITING; agent send mailer bye; completes mailer
     same "$(effects)" 'one two THREE'
 }
 
 blocking() {
-    submit_python blocking none blocking.py --detach; soon has blocking .state WAITING
+    submit_python blocking none blocking.py --detach; soon has blocking state WAITING
     agent send blocking go --subject first; completes blocking
 }

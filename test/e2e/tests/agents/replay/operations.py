@@ -14,7 +14,7 @@ RETRY = {"on_crash": "retry", "max_attempts": 100}
 BACKOFF = {"initial": 0.01, "max": 0.01}
 INBOX = {}
 COMMAND = """
-report() { curl -fsS --unix-socket "$0" -d "$2" "http://oracle/$1"; }
+report() { /outside/http-request -f -m 0 --unix-socket "$0" -d "$2" "http://oracle/$1"; }
 value=$(report effect "${2%\\}}, \\"effect_key\\": \\"$PRISM_EFFECT_KEY\\"}" | tr -d '"')
 printf %s "$value" > "$PRISM_AGENT_DIR/$1"
 sleep "$(report written "{\\"node\\": \\"$1\\"}")"

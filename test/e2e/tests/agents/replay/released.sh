@@ -10,7 +10,7 @@ describe() {
         env: {DO_NOT_TRACK: '1', LANGSMITH_TRACING: 'false'},
         volumes: [{name: shared, at: /outside}], resources: {memory: 512Mi}}" > "$1.yaml"
 }
-waits() { soon has "$1" '[.state, .instance]' '["WAITING",null]'; }
+waits() { soon has "$1" '[state, instance]' '["WAITING",null]'; }
 begin() {
     agent run "$1.yaml" --detach
     case $1 in
@@ -20,14 +20,14 @@ begin() {
     soon test -e "outside/$1.waits" || { agent logs "$1" >&2; false; }
     waits "$1"
 }
-journal() { api "agents/$1/steps?limit=1000" | jq -r '.items[] | "\(.name) \(.effect_key)"' | sort; }
+journal() { api "agents/$1/steps?limit=1000" | field 'f"{step.name} {step.effect_key}" for step in items' | sort; }
 names() { journal "$1" | cut -d ' ' -f 1 | sort; }
 performed() { sed '/^unfinished/d; s/ .*//' "outside/$1.effects" | sort; }
 finish() {
     case $1 in interrupted*) touch "outside/$1.repaired"; agent resume "$1" ;; esac
     agent send "$1" go --subject continue
-    soon says 'COMPLETED|PARKED|FAILED' get "$1?wait=20s" .state
-    has "$1" .state COMPLETED || { agent get "$1" --steps; agent logs "$1"; false; } >&2
+    soon says 'COMPLETED|PARKED|FAILED' get "$1?wait=20s" state
+    has "$1" state COMPLETED || { agent get "$1" --steps; agent logs "$1"; false; } >&2
 }
 
 current=$PATH PATH=$PWD/released:$PATH
@@ -45,7 +45,7 @@ soon says "^$((earlier + 1))$" upgrades
 for name in "${all[@]}"; do
     echo "Replaying $name" >&2
     finish "$name"
-    has "$name" .result "$(get "$name-old" .result)"
+    has "$name" result "$(get "$name-old" result)"
     same "$(journal "$name" | comm -13 - "$name.before")" ''
     same "$(performed "$name")" "$(performed "$name-old")"
     # An unfinished step may run again, with the same key.

@@ -10,9 +10,9 @@ program() {
 start_server; launch runner 'idle_after: never'
 held_at end; kill_program; release end; completes runner
 
-step_has runner command '.result | [.exit_code, .stdout, .stderr]' '[3,"hello\n","oops\n"]'
-step_has runner slow .result.timed_out true
-step_has runner job .result.results '[{"answer":42}]'
-step_has runner broken .error.code step_failed
-step_has runner sweep .result.best.point.x 1
-same "$(agent state runner runs)" ran; same "$(api jobs | jq '.items | length')" 3
+step_has runner command '[result.exit_code, result.stdout, result.stderr]' '[3,"hello\n","oops\n"]'
+step_has runner slow result.timed_out true
+step_has runner job result.results '[{"answer":42}]'
+step_has runner broken error.code step_failed
+step_has runner sweep result.best.point.x 1
+same "$(agent state runner runs)" ran; same "$(api jobs | field 'len(items)')" 3

@@ -15,9 +15,9 @@ agents=(message approval timer)
 for name in "${agents[@]}"; do launch "$name" 'idle_after: 200ms'; done
 # Results this small reach the blob store only inside an archive.
 for name in "${agents[@]}"; do soon grep -r "result of $name" s1/data/worker/agent-data; done
-step_has message step-12 .result 'result of message'
+step_has message step-12 result 'result of message'
 crash s1; serve s1
 
 agent send message hello; agent approve approval
-for name in "${agents[@]}"; do completes "$name"; has "$name" .result.result "result of $name"; done
+for name in "${agents[@]}"; do completes "$name"; has "$name" result.result "result of $name"; done
 same "$(wc -l < outside/effects)" 36

@@ -6,5 +6,5 @@ power_off s1; release second
 
 serve new --bootstrap --name=new; use new; healthy new new
 prismctl restore cluster.prism
-settles ledger PARKED; has ledger .reason restored; agent release --all
+settles ledger PARKED; has ledger reason restored; agent release --all
 check_ledger

@@ -10,12 +10,12 @@ stream() { api "agents/author/stream?step=$1" "${@:2}"; }
 # reads STEP TEXT STATE
 reads() { same "$(stream "$1&partial=true" -D headers)" "$2"; grep -q "x-stream-state: $3" headers; }
 is_cut() {
-    reads "$1" half "$2"; ends 22 stream "$1" --fail
+    reads "$1" half "$2"; ends 22 stream "$1" -f
     local status=0; agent logs author --step "$1" > text || status=$?
     same "$status $(< text)" '1 half'
 }
 start_server; launch author 'grace: 100ms'; held_at dies; reads dies half running
-stream 'dies&follow=true' -N > raw & raw=$!
+stream 'dies&follow=true' > raw & raw=$!
 agent logs author --step dies -f > followed & follower=$!
 soon grep half raw; soon grep half followed; kill_program
 if wait $raw; then false; fi
@@ -29,4 +29,4 @@ outcomes() { is_cut dies interrupted; is_cut fails failed; reads whole all compl
 outcomes; release stash; held_at stopped; outcomes
 reads reused '' running; is_cut stopped cancelled
 
-agent cancel author; settles author CANCELLED; soon step_has author killed .state UNKNOWN; is_cut killed interrupted
+agent cancel author; settles author CANCELLED; soon step_has author killed state UNKNOWN; is_cut killed interrupted

@@ -10,16 +10,16 @@ program() {
     reply_has '"state":"COMPLETED"'
 }
 tree_pauses() {
-    soon has boss '[.state, .reason]' '["PAUSED","budget_reached"]'
+    soon has boss '[state, reason]' '["PAUSED","budget_reached"]'
     settles boss/helper PAUSED; soon no_process
 }
 start_server; launch boss 'budget: {tokens: 100}'
-tree_pauses; has boss .usage.tokens 150; same "$(effects)" ask
+tree_pauses; has boss usage.tokens 150; same "$(effects)" ask
 
 # Only the sub-agent's job uses this much CPU time.
-limit=$(($(get boss .usage.cpu_ms) + 1500))
+limit=$(($(get boss usage.cpu_ms) + 1500))
 agent resume boss --max-tokens 200 --max-cpu-time ${limit}ms
-soon test -e outside/spinning; tree_pauses; has boss ".usage.cpu_ms >= $limit" true
+soon test -e outside/spinning; tree_pauses; has boss "usage.cpu_ms >= $limit" true
 soon flock -n outside/spinning true
 
 release spin; agent resume boss --max-cpu-time 1h

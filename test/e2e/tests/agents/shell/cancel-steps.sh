@@ -16,9 +16,9 @@ program() {
 }
 start_server; launch worker 'idle_after: 1s'
 
-soon has worker '[.state, .instance]' '["WAITING",null]'
+soon has worker '[state, instance]' '["WAITING",null]'
 same "$(effects)" 'hang half'
-step_has worker build .error.code step_cancelled
-step_has worker test .error.code timeout
-step_has worker hang .error.code timeout
-step_has worker flaky .state RETRYING
+step_has worker build error.code step_cancelled
+step_has worker test error.code timeout
+step_has worker hang error.code timeout
+step_has worker flaky state RETRYING

@@ -16,15 +16,15 @@ done
 worker s1 w1; worker s1 w2
 for node in s1 s2 s3; do prismctl node cordon $node; done
 
-find_leader() { node=$(on "$1" peer ls -o json | jq -er '.. | objects | select(.leader == true) | .name'); }
+find_leader() { node=$(on "$1" peer ls -o json | field '[peer.name for peer in items if peer.leader][0]'); }
 leader_changed() { find_leader "s$((${1#s} % 3 + 1))" && [ "$node" != "$1" ]; }
-find_busy_worker() { node=$(api 'agents?state=RUNNING' | jq -er '.items[0].node_name'); }
-kill_agents() { kill -9 $(pgrep -f "chaos-agent-of $PWD\$"); }
+find_busy_worker() { node=$(api 'agents?state=RUNNING' | field items.0.node_name) && [ "$node" != null ]; }
+kill_agents() { kill -9 $(find-pids "chaos-agent-of $PWD\$"); }
 
 TOKEN=$(context token) /usr/bin/python3 chaos_driver.py "$@" & driver=$!
-soon curl -f http://127.0.0.1:9000/ready
+soon http-request -f http://127.0.0.1:9000/ready
 for kill in $(seq "$4"); do
-    curl -fsS "http://127.0.0.1:9000/await-kill/$kill"
+    http-request -f -m 0 "http://127.0.0.1:9000/await-kill/$kill"
     case $((kill % 4)) in
         1) soon kill_agents ;;
         2) soon find_busy_worker; crash "$node"; restart "$node" ;;
@@ -32,5 +32,5 @@ for kill in $(seq "$4"); do
         0) soon find_busy_worker; power_off "$node"; restart "$node" ;;
     esac
 done
-curl -fsS http://127.0.0.1:9000/kills-done
+http-request -f http://127.0.0.1:9000/kills-done
 wait $driver

@@ -1,10 +1,12 @@
-# The program API for a POSIX shell with curl. Every test program starts with this file.
+# The program API for a POSIX shell. Every test program starts with this file.
 set -eu
+# A program without /outside or Python sets another client.
+http=/outside/http-request
 
 # call NAME BODY sets $reply. It resends while the daemon is away.
 call() {
     for _ in $(seq 600); do
-        if reply=$(curl -s --unix-socket "$PRISM_AGENT_SOCKET" --data-binary "$2" "http://agent/v1/$1"); then
+        if reply=$($http -m 0 --unix-socket "$PRISM_AGENT_SOCKET" -d "$2" "http://agent/v1/$1" 2> /dev/null); then
             case $reply in
                 *'"retryable":true'*) ;;
                 *'"retryable":false'*) echo "$1: $reply" >&2; return 1 ;;

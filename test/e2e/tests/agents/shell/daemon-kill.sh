@@ -11,6 +11,6 @@ for point in pay build exit; do
     if [ $point = exit ]; then soon no_process; fi
     serve s1
 done
-completes buyer; has buyer .fence 1; same "$(effects)" 'pay build'
-step_has buyer build .result.stdout built
+completes buyer; has buyer fence 1; same "$(effects)" 'pay build'
+step_has buyer build result.stdout built
 same "$(agent state buyer receipt) $(agent state buyer last)" 'paid last'

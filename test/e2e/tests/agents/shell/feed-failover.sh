@@ -20,4 +20,4 @@ soon grep -r 'result of write' s2/data/worker/agent-data
 feed follow=true "$(last_id one)" > three & follower=$!
 soon grep WAITING three; agent token author --revoke; wait $follower
 same "$(text three)" ' the endcompleted[unauthenticated]'
-has author '[.state, .fence]' '["WAITING",1]'
+has author '[state, fence]' '["WAITING",1]'

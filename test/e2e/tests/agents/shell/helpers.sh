@@ -1,11 +1,11 @@
 # Helpers for the scripts in this directory. Each test has its own network namespace, so ports are fixed.
 #
 # A script defines its agent as the function `program`. Every node offers ./outside as /outside,
-# where programs leave effects that no restore undoes and wait for the test's signals.
+# where programs leave effects that no restore undoes and wait for the test's signals. It also holds their tools.
 export PRISM_PRESSURE_THRESHOLD=1 PRISM_TIMEOUT=60s PRISM_VOLUME=shared=$PWD/outside
 export PRISM_VM_DRIVER=false PRISM_MICROVM_DRIVER=false
 trap 'echo "${BASH_SOURCE[0]}:$LINENO: failed: $BASH_COMMAND" >&2' ERR
-mkdir -m 777 outside
+mkdir -m 777 outside; cp $(type -P http-request sqlite-query) outside
 
 use() { export XDG_CONFIG_HOME=$PWD/$1; }
 start_server() { first "$@"; use s1; healthy s1 s1; }
@@ -17,8 +17,8 @@ shut_down() {
     lacks 'panicked at' cat ./*.log
 }
 context() { sed -n "s/^$1 = \"\(.*\)\"/\1/p" "$XDG_CONFIG_HOME/prism/contexts.toml"; }
-# api PATH [CURL_FLAGS]
-api() { curl -sS --max-time 60 -H "Authorization: Bearer $(context token)" "${@:2}" "$(context api)/api/v1/$1"; }
+# api PATH [OPTIONS OF http-request]
+api() { http-request -H "Authorization: Bearer $(context token)" "${@:2}" "$(context api)/api/v1/$1"; }
 
 agent() { prismctl agent "$@"; }
 # write_spec NAME [FIELDS]. The last argument of the command identifies this test's processes.
@@ -28,7 +28,7 @@ write_spec() {
         volumes: [{name: shared, at: /outside}], resources: {memory: 256Mi}, ${2:-}}" > "$1.yaml"
 }
 launch() { write_spec "$@"; agent run "$1.yaml" --detach; }
-processes() { pgrep -xf "sh program.sh $PWD"; }
+processes() { find-pids -x "sh program.sh $PWD"; }
 no_process() { ends 1 processes; }
 kill_program() { kill -9 $(processes); }
 # The counterparts of `hold` and `effect` in client.sh.
@@ -36,16 +36,16 @@ held_at() { soon test -e "outside/$1.held"; }
 release() { touch "outside/$1.released"; }
 effects() { paste -sd ' ' outside/effects; }
 
-# get AGENT FILTER
-get() { api "agents/${1//\//%2F}" | jq -rc "$2"; }
+# get AGENT FIELD
+get() { api "agents/${1//\//%2F}" | field "$2"; }
 has() { same "$(get "$1" "$2")" "$3"; }
 # For a state that ends the API's wait, which is cheaper than polling.
-settles() { soon has "$1?wait=20s" .state "$2"; }
+settles() { soon has "$1?wait=20s" state "$2"; }
 completes() { settles "$1" COMPLETED; }
-# step_has AGENT STEP FILTER VALUE
-step_has() { same "$(agent get "$1" --step "$2" -o json | jq -rc "$3")" "$4"; }
+# step_has AGENT STEP FIELD VALUE
+step_has() { same "$(agent get "$1" --step "$2" -o json | field "$3")" "$4"; }
 # waits_in AGENT STEP
-waits_in() { soon step_has "$1" "$2" .state WAITING; soon has "$1" '[.state, .instance]' '["WAITING",null]'; }
+waits_in() { soon step_has "$1" "$2" state WAITING; soon has "$1" '[state, instance]' '["WAITING",null]'; }
 blobs() { find "$1/data/worker" -path '*/agent-data/default/*' -type f; }
 
 # Loads the image `tools`, with BusyBox, curl, a user other than root and the file /version.

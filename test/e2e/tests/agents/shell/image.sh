@@ -1,4 +1,5 @@
 program() {
+    http=curl
     once first; cat /version
     step mail '"receive": {}'
     once "as-$(id -u)"; call complete "{\"result\": \"$(cat /version)\"}"

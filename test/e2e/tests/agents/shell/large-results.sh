@@ -10,7 +10,7 @@ echo "{\"name\": \"large\", \"result\": \"$(< numbers)\"}" > outside/large.json
 printf '{"name": "huge", "result": "%*s"}' $((16 << 20)) '' > outside/huge.json
 
 launch bulky; held_at replay; kill_program; release replay; completes bulky
-jq -r .result outside/replayed.json | cmp - numbers
-agent get bulky --step large -o json | jq -r .result | cmp - numbers
-step_has bulky huge '[.state, .error.code, .attempt]' '["FAILED","too_large",1]'
+field result < outside/replayed.json | cmp - numbers
+agent get bulky --step large -o json | field result | cmp - numbers
+step_has bulky huge '[state, error.code, attempt]' '["FAILED","too_large",1]'
 same "$(effects)" 'large huge'

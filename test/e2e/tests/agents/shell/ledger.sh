@@ -3,7 +3,7 @@ program() {
     cd /agent
     # One connection stays open, so committed rows exist only in the write-ahead log.
     mkfifo /tmp/queries /tmp/rows
-    sqlite3 -bail "$PRISM_AGENT_DB" < /tmp/queries > /tmp/rows &
+    /outside/sqlite-query "$PRISM_AGENT_DB" < /tmp/queries > /tmp/rows &
     exec 3> /tmp/queries 4< /tmp/rows
     sql() { echo "$1" >&3; read -r row <&4; }
 
@@ -27,9 +27,9 @@ program() {
 }
 
 check_ledger() {
-    completes ledger; has ledger .result 'first,second 400'; step_has ledger second .attempt 2
+    completes ledger; has ledger result 'first,second 400'; step_has ledger second attempt 2
     same "$(effects)" 'first second second'; same "$(sort -u outside/keys | wc -l)" 1
     agent state ledger --out saved
-    same "$(sqlite3 saved/agent.db 'pragma integrity_check; select count(*) from ledger')" $'ok\n2'
+    same "$(sqlite-query saved/agent.db 'pragma integrity_check; select count(*) from ledger')" $'ok\n2'
     same "$(< saved/notes)" $'first\nsecond'; seq 50000 | cmp - saved/link; test -d saved/empty
 }

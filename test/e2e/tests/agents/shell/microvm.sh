@@ -45,15 +45,15 @@ main.run()
 END
 echo uploaded > notes
 kill_guest() {
-    local id process; id=$(get app .instance)
-    for process in $(pgrep qemu-system); do
-        if grep -qs "$id" "/proc/$process/mountinfo"; then kill -9 "$process"; return; fi
+    local id process; id=$(get app instance)
+    for process in $(find-pids qemu-system); do
+        if grep -qs qemu-system "/proc/$process/comm" && grep -qs "$id" "/proc/$process/mountinfo"; then kill -9 "$process"; return; fi
     done
     return 1
 }
 # On a busy host, an emulated guest can take minutes to start Python.
 after_boot() { local end=$((SECONDS + 300)); until "$@" > /dev/null 2>&1 || ((SECONDS > end)); do sleep 1; done; "$@"; }
-is_frozen() { has app '[.state, .instance != null, .fence]' '["WAITING",true,2]'; }
+is_frozen() { has app '[state, instance is not None, fence]' '["WAITING",true,2]'; }
 
 export PRISM_MICROVM_DRIVER=true
 start_server; prismctl namespace set default --require-microvm
@@ -63,12 +63,12 @@ agent run app.yaml --detach
 after_boot test -e outside/second.held; kill_guest; release second
 
 after_boot is_frozen; agent send app go
-soon has app .mailbox 0; soon is_frozen
-agent pause app; soon has app .instance null; agent resume app; agent send app go
+soon has app mailbox 0; soon is_frozen
+agent pause app; soon has app instance null; agent resume app; agent send app go
 
-after_boot has app .state COMPLETED; has app .fence 3; has app .warnings '[]'
-has app '.result | [.rows, .files]' '[["first","second"],["uploaded","first","second","command"]]'
-[ "$(get app .result.kernel)" != "$(uname -r)" ]
+after_boot has app state COMPLETED; has app fence 3; has app warnings '[]'
+has app '[result.rows, result.files]' '[["first","second"],["uploaded","first","second","command"]]'
+[ "$(get app result.kernel)" != "$(uname -r)" ]
 same "$(effects)" 'first second second'
 agent state app --out saved
-same "$(sqlite3 saved/agent.db 'pragma integrity_check; select count(*) from ledger')" $'ok\n2'
+same "$(sqlite-query saved/agent.db 'pragma integrity_check; select count(*) from ledger')" $'ok\n2'

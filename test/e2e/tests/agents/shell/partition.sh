@@ -15,7 +15,7 @@ prismctl node cordon s1; launch writer; held_at write; prismctl node uncordon s1
 ip link set to-w1 down; release write; held_at end
 ip link set to-w1 up; healthy s1 w1; release end
 
-completes writer; has writer .node_name s1; fence=$(get writer .fence)
+completes writer; has writer node_name s1; fence=$(get writer fence)
 same "$(uniq outside/heartbeats | xargs)" "1 $fence"
-step_has writer write .result "$fence"; same "$(agent state writer writers)" "$fence"
+step_has writer write result "$fence"; same "$(agent state writer writers)" "$fence"
 same "$(effects)" 'before after'; soon no_process

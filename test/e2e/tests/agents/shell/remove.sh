@@ -8,11 +8,11 @@ program() {
 }
 start_server; echo written-by-the-agent > outside/mark
 launch doomed 'grace: 1s'; held_at doomed; held_at child
-{ get doomed '.id, .instance'; get doomed/child '.id, .instance'; } > ids
+for name in doomed doomed/child; do get $name id; get $name instance; done > ids
 files() { { find s1/data /sys/fs/cgroup 2> /dev/null || true; } | grep -Ff ids; }
 contents() { grep -rlFf outside/mark --exclude-dir=agent-data s1/data; }
 files; contents; says . blobs s1
 
 agent rm doomed
-no_process; same "$(api agents | jq -c .items)" '[]'
+no_process; same "$(api agents | field items)" '[]'
 soon ends 1 files; soon ends 1 contents; lacks "$PWD/s1/" cat /proc/self/mounts

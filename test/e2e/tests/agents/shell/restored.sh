@@ -15,6 +15,6 @@ prismctl backup cluster.prism; power_off s1
 serve new --bootstrap --name=new; use new; healthy new new
 prismctl restore cluster.prism 2> said; says '2 agents will park' cat said; lacks 'lacks the program' cat said
 agent send shop/till go
-soon has shop/till '[.reason, .step]' '["restored","pay"]'; agent resume shop/till --result null
-soon has shop/till '[.reason, .step]' '["restored","mail"]'; agent release shop
-completes shop; has shop/till .state COMPLETED; same "$(effects)" mail
+soon has shop/till '[reason, step]' '["restored","pay"]'; agent resume shop/till --result null
+soon has shop/till '[reason, step]' '["restored","mail"]'; agent release shop
+completes shop; has shop/till state COMPLETED; same "$(effects)" mail

@@ -13,10 +13,10 @@ start_server; secret=not-a-real-key; echo $secret | prismctl secret set api-key
 launch leaky 'secrets: [api-key]'; completes leaky; same "$(effects)" $secret
 
 masks() { "$@" > shown; says '\*\*\*' cat shown; lacks real-key cat shown; }
-masks get leaky .result; masks agent state leaky; masks prismctl key get shared
+masks get leaky result; masks agent state leaky; masks prismctl key get shared
 masks agent get leaky --step ask; masks agent get leaky --step print
-step_has leaky ask .preview '"***"'
+step_has leaky ask preview '"***"'
 masks agent logs leaky; masks agent logs leaky --step ask
 says 'Z log \*+$' agent logs leaky --grep '^log' --since 1h --timestamps
 lacks . agent logs leaky --grep real-key; lacks . agent logs leaky --until 1h
-soon has leaky .instance null; soon ends 1 grep -rl $secret s1/data s1.log
+soon has leaky instance null; soon ends 1 grep -rl $secret s1/data s1.log

@@ -1,6 +1,6 @@
 program() { once setup; step one '"receive": {}'; once old-1; step two '"receive": {}'; once old-2; }
 start_server; launch app 'idle_after: 200ms'; waits_in app one
-agent run app.yaml --detach; has app .fence 1
+agent run app.yaml --detach; has app fence 1
 
 program() { once setup; step two '"receive": {}'; once new-2; }
 write_spec app 'idle_after: 200ms'

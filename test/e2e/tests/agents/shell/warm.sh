@@ -2,7 +2,7 @@ program() {
     effect "start$PRISM_FENCE"
     for turn in 1 2 3 4 5; do echo $turn > /agent/turn; step "mail$turn" '"receive": {}'; done
 }
-frozen_in() { soon step_has chat "$1" .state WAITING; soon has chat '[.state, .instance != null]' '["WAITING",true]'; }
+frozen_in() { soon step_has chat "$1" state WAITING; soon has chat '[state, instance is not None]' '["WAITING",true]'; }
 start_server; launch chat 'idle_after: 100ms, keep_warm: 1h'
 
 frozen_in mail1; agent send chat go

@@ -8,7 +8,7 @@ every_test!(group(e2b));
 
 #[test]
 #[long]
-#[needs(docker, e2b, sandbox_python)]
+#[needs(docker, e2b)]
 fn e2b_start_compares_starts_and_forks() {
     check("e2b-start", &["speedup_docker", "fork_ratio"], &[]);
 }

@@ -177,7 +177,7 @@ fn workload_start_measures_each_peer_or_reports_why_not() {
 
 /// Needs `prismd` and `prismctl`.
 #[test]
-#[needs(bench_peers, curl, docker)]
+#[needs(bench_peers, curl, docker, nginx)]
 fn proxy_measures_each_comparison_or_reports_why_not() {
     let metrics = &check("proxy", &[], &[])["metrics"];
     for side in ["port", "port_close", "route", "service", "service_bulk"] {
@@ -190,7 +190,7 @@ fn proxy_measures_each_comparison_or_reports_why_not() {
 }
 
 #[test]
-#[needs(bench_peers, iproute2, ssh)]
+#[needs(root, bench_peers, iproute2, ssh)]
 fn streams_are_compared_with_openssh_or_report_why_not() {
     let metrics = &check("streams", &[], &[])["metrics"];
     for transfer in ["upload", "download", "port"] {
@@ -204,7 +204,7 @@ fn streams_are_compared_with_openssh_or_report_why_not() {
 }
 
 #[test]
-#[needs(build_fixtures, buildah, curl, docker26, node)]
+#[needs(build_fixtures, buildah, docker26)]
 fn deploys_are_compared_with_compose_or_report_why_not() {
     let metrics = &check("deploy", &[], &[])["metrics"];
     let is_skipped = metrics["skipped"].is_string();
@@ -218,7 +218,7 @@ fn deploys_are_compared_with_compose_or_report_why_not() {
 }
 
 #[test]
-#[needs(root, restic, rsync)]
+#[needs(root, iproute2, restic, rsync)]
 fn volume_backups_are_compared_with_restic_and_rsync_or_report_why_not() {
     let metrics = &check("volume-backup", &[], &[])["metrics"];
     let is_skipped = metrics["skipped"].is_string();

@@ -103,7 +103,7 @@ fn servers_on_etcd_are_replaced_without_loss() {
 
 #[test]
 #[long]
-#[needs(root, etcd)]
+#[needs(root)]
 fn servers_on_raft_are_replaced_without_loss() {
     run(AS_ROOT, "replace-disks.sh raft");
 }
@@ -184,7 +184,6 @@ fn a_cancel_stops_the_tree_and_allows_cleanup() {
 }
 
 #[test]
-#[needs(procps)]
 fn files_stay_pinned_until_an_upgrade() {
     run(AS_ROOT, "upgrade.sh");
 }

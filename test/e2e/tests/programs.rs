@@ -3,7 +3,7 @@
 use prism_e2e::SharedServer;
 use prism_test_kit::{every_test, needs};
 
-every_test!(group(programs), needs(root));
+every_test!(group(programs), long, needs(root));
 
 static SERVER: SharedServer = SharedServer::new();
 

@@ -13,6 +13,8 @@ The options and exit statuses are a subset of curl's. Scripts poll with this pro
 http.client and argparse, whose imports would triple its running time.
 """
 
+from __future__ import annotations
+
 import io
 import signal
 import socket

@@ -47,6 +47,10 @@ pub fn select(programs: &[TestProgram], options: &TestOptions) -> Result<Vec<Tes
         });
         runs.extend(into_runs(program, tests));
     }
+    if options.package.is_some() {
+        // These tests need another build, which only their group creates.
+        runs.retain(|run| run.group() != "remote_cli");
+    }
     ensure!(!runs.is_empty(), "no test matches {:?}", options.filters);
     for run in &runs {
         let is_known = GROUPS.iter().any(|group| match group.work {

@@ -57,6 +57,11 @@ pub fn resolve(listed: &[&str]) -> Result<Vec<(String, Declared)>> {
         }
         ensure!(is_used, "{path:?} has a declaration but no test");
     }
+    for (test, declared) in resolved.iter().filter(|(_, declared)| !declared.long) {
+        if let Some(tool) = declared.needs.long_tier_tool() {
+            bail!("{test} needs {tool}, which CI does not install; mark the test #[long]");
+        }
+    }
     Ok(resolved)
 }
 
@@ -112,6 +117,12 @@ mod tests {
             let error = format!("{:#}", resolve(&["one", marker]).unwrap_err());
             assert!(error.starts_with("one: unknown"), "{error}");
         }
+    }
+
+    #[test]
+    fn only_a_long_test_may_need_a_tool_of_the_long_tier() {
+        assert!(resolve(&["a", "a__declares__needs__vault"]).is_err());
+        assert!(resolve(&["a", "a__declares__needs__vault", "a__declares__long"]).is_ok());
     }
 
     #[test]

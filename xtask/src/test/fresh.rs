@@ -13,7 +13,7 @@ const MAIN_GROUPS: [&str; 4] = ["agents", "services", "stacks", "python"];
 
 /// Runs `test/fresh/run.sh` for each account. The script starts Cargo and builds its own system, so it sees the whole host.
 pub fn run(session: &Session<'_>) -> Result<Outcome> {
-    let needs = Needs::of(&["root", "namespaces", "mmdebstrap"])?;
+    let needs = Needs::of(&["root", "iproute2", "mmdebstrap"])?;
     session.with_tools("fresh", 2, &needs, |_| {
         let mut outcome = Outcome::empty();
         for account in ["root", "newcomer"] {

@@ -115,7 +115,7 @@ pub fn containers(session: &Session<'_>) -> Result<Outcome> {
     command
         .arg(&session.built()?.binaries)
         .env("TMPDIR", &scratch);
-    let needs = Needs::of(TOOLS)?.and(&["docker"])?;
+    let needs = Needs::of(&["mmdebstrap", "e2fsprogs", "ssh", "docker"])?;
     session.with_tools("containers", 1, &needs, |view| {
         run_checks(session, "container", &mut view.confine(&command))
     })

@@ -4,7 +4,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result};
 
-use super::outcome::{Counts, Outcome};
+use super::outcome::Outcome;
 use super::session::Session;
 use super::tools::Needs;
 
@@ -55,7 +55,12 @@ fn sdk_tests(session: &Session<'_>) -> Result<Outcome> {
         let tests = file.text.matches(" def test_").count();
         outcome = outcome.and(session.with_tools(&file.path, tests, &needs, |view| {
             let ended = session.run(&mut view.confine(&python))?;
-            Ok(unittest_outcome(&file.path, ended.ok, &ended.output))
+            let outcome = unittest_outcome(&file.path, ended.ok, &ended.output);
+            for _ in 0..outcome.counts.skipped {
+                let reason = "needs a newer Python".to_owned();
+                session.skips.add_optional(&file.path, reason);
+            }
+            Ok(outcome)
         })?);
     }
     Ok(outcome)
@@ -63,17 +68,20 @@ fn sdk_tests(session: &Session<'_>) -> Result<Outcome> {
 
 /// Counts the tests of a file that passed. A file that fails, or runs no test, counts as one failure.
 fn unittest_outcome(path: &str, ok: bool, output: &str) -> Outcome {
-    let ran = output.lines().find_map(|line| line.strip_prefix("Ran "));
-    let ran = ran.and_then(|rest| rest.split(' ').next()?.parse::<u64>().ok());
+    let number_after = |word: &str| {
+        let (_, rest) = output.rsplit_once(word)?;
+        rest.split([' ', ')']).next()?.parse::<u64>().ok()
+    };
     let mut outcome = Outcome::empty();
-    match ran {
-        Some(passed @ 1..) if ok => outcome.counts.passed = passed,
+    match number_after("Ran ") {
+        Some(ran @ 1..) if ok => {
+            outcome.counts.passed = ran;
+            let skipped = number_after("OK (skipped=").unwrap_or(0);
+            outcome.counts = outcome.counts.with_skips(skipped);
+        }
         _ => {
             outcome = Outcome::setup_failure(format!("FAILED {path}:\n{output}\n"));
-            outcome.counts = Counts {
-                failed: 1,
-                ..Counts::default()
-            };
+            outcome.counts.failed = 1;
         }
     }
     outcome
@@ -131,6 +139,8 @@ mod tests {
             outcome(true, "..\nRan 2 tests in 0.1s\n\nOK").counts.passed,
             2
         );
+        let counts = outcome(true, ".s\nRan 2 tests in 0.1s\n\nOK (skipped=1)").counts;
+        assert_eq!((counts.passed, counts.skipped), (1, 1));
         assert!(!outcome(true, "Ran 0 tests in 0.0s\n\nOK").ok);
         assert!(!outcome(false, "F\nRan 1 test in 0.1s").ok);
     }

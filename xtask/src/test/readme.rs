@@ -9,7 +9,7 @@ use std::os::unix::fs::{PermissionsExt, chown, symlink};
 
 use anyhow::{Context, Result};
 
-use super::accounts::{RunAs, command_as, set_home};
+use super::accounts::{RunAs, command_as, create_readable, set_home};
 use super::outcome::Outcome;
 use super::session::Session;
 use super::tools::{HostView, Needs, has_tools};
@@ -75,7 +75,7 @@ fn run_page(
     let stage = session.stage.clone();
     let home = session.home(uid)?;
     let (bin, work) = (home.join("bin"), home.join("work"));
-    fs::create_dir(&bin)?;
+    create_readable(&bin)?;
     fs::create_dir(&work)?;
     chown(&work, uid, uid)?;
     fs::write(bin.join("cargo"), FAKE_CARGO)?;
@@ -83,6 +83,7 @@ fn run_page(
     symlink(stage.join("examples"), work.join("examples"))?;
     let script = home.join("script.sh");
     fs::write(&script, format!("{PRELUDE}{text}"))?;
+    chown(&script, uid, uid)?;
     let path = std::env::join_paths([bin, stage])?;
     let mut command = command_as(uid, "bash");
     command.arg("-x").arg(&script);

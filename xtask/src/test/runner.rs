@@ -82,7 +82,10 @@ fn run_one(
     let label = label(run, who);
     let skips = fs::read_to_string(&skip_file).with_context(|| format!("reading {skip_file:?}"))?;
     let skipped = session.skips.add_file(&run.program.package_name, &skips);
-    let output = match ended.ok {
+    let counts = Counts::parse(&ended.output).with_skips(skipped);
+    // A process that exits early with status 0 has not run its tests.
+    let ok = ended.ok && counts.passed + counts.skipped >= run.names.len() as u64;
+    let output = match ok {
         true => String::new(),
         false => format!(
             "FAILED {label} ({} s; declares {}):\n{}\n",
@@ -92,11 +95,7 @@ fn run_one(
         ),
     };
     session.timings.add_test(ended.elapsed, &label);
-    Ok(Outcome {
-        counts: Counts::parse(&ended.output).with_skips(skipped),
-        ok: ended.ok,
-        output,
-    })
+    Ok(Outcome { counts, ok, output })
 }
 
 fn command(

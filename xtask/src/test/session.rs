@@ -114,7 +114,9 @@ impl<'a> Session<'a> {
         if built.binaries.is_dir() {
             files.extend(["prismd", "prismctl", "prism-vm"].map(|name| built.binaries.join(name)));
         }
-        let copied = self.run(Command::new("cp").arg("-r").args(files).arg(&self.stage))?;
+        let mut copy = Command::new("sh");
+        copy.args(["-ec", r#"cp -r "$@" "$0"; chmod -R a+rX "$0""#]);
+        let copied = self.run(copy.arg(&self.stage).args(files))?;
         ensure!(copied.ok, "copying the programs: {}", copied.output);
         Ok(())
     }

@@ -12,7 +12,7 @@ use prism_vmm::probe;
 
 use crate::fixture::Fixture;
 
-every_test!(group(guests), long, needs(namespaces, qemu));
+every_test!(group(guests), long, needs(iproute2, qemu));
 
 const GUESTS: &str = "/opt/prism-test/guests";
 

@@ -113,7 +113,7 @@ fn unions_keep_their_members_between_agents() {
 
 #[test]
 #[long]
-#[needs(root, frameworks)]
+#[needs(root)]
 fn a_pinned_prompt_changes_only_future_turns() {
     run("pinned");
 }
@@ -141,7 +141,7 @@ fn langgraph_resumes_after_a_cancellation_or_failure() {
 
 #[test]
 #[long]
-#[needs(root, frameworks)]
+#[needs(root)]
 fn a_renamed_step_parks_and_a_patch_changes_only_future_turns() {
     run("upgrades");
 }

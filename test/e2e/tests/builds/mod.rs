@@ -82,14 +82,14 @@ fn specs_build_their_own_images() {
 
 #[test]
 #[long]
-#[needs(root, api_clients, build_fixtures, curl)]
+#[needs(root, api_clients, build_fixtures, curl, npm, python_venv)]
 fn four_apps_answer_on_two_nodes() {
     run(AS_ROOT, "apps");
 }
 
 #[test]
 #[long]
-#[needs(root, api_clients, build_fixtures, curl)]
+#[needs(root, api_clients, build_fixtures, curl, npm, python_venv)]
 fn an_ordinary_account_deploys_four_apps() {
     run(AS_USER, "apps");
 }

@@ -7,7 +7,7 @@ const PREFIX: &str = "/opt/prism-test/servers";
 
 #[test]
 #[long]
-#[needs(curl, openssl, podman, procps)]
+#[needs(curl, openssl, podman)]
 fn a_tag_follows_the_registry_until_it_is_rebuilt() {
     TestEnv::new().bash(&format!(
         r#"unshare --net --mount --pid --fork --kill-child --mount-proc bash "{}" {PREFIX}"#,

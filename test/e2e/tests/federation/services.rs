@@ -1,7 +1,7 @@
 //! Tests workloads and stacks that run on the other cluster.
 
 use prism_e2e::{Output, Server, until};
-use prism_test_kit::{assert_contains, every_test};
+use prism_test_kit::{assert_contains, every_test, needs};
 use serde_json::json;
 
 use super::{Sites, get, items, put_cluster, token};
@@ -299,6 +299,7 @@ fn a_time_zone_bind_does_not_borrow_the_stored_tokens_right() {
 }
 
 #[test]
+#[needs(tun)]
 fn a_stack_runs_there_with_its_binds() {
     let Sites {
         home,

@@ -6,7 +6,7 @@ use crate::e2b::{bash, pytest};
 
 #[test]
 #[long]
-#[needs(e2b)]
+#[needs(e2b, iproute2)]
 fn copies_keep_memory_where_possible() {
     let flags = [
         "--e2b-isolation=microvm",

@@ -36,9 +36,14 @@ fn a_generated_typescript_client_works() {
 
 #[test]
 #[long]
-#[needs(api_clients, curl)]
+#[needs(api_clients, cargo, curl)]
 fn a_generated_rust_client_works() {
-    let (cargo, home) = (env!("CARGO"), env!("CARGO_HOME"));
+    // Tests get a temporary home. Only rustup's cargo sets `CARGO_HOME`.
+    let default_home = format!("{}/.cargo", option_env!("HOME").unwrap_or_default());
+    let (cargo, home) = (
+        env!("CARGO"),
+        option_env!("CARGO_HOME").unwrap_or(&default_home),
+    );
     let network = ["SSL_CERT_FILE", "HTTPS_PROXY", "https_proxy"]
         .map(|name| std::env::var(name).map_or(String::new(), |value| format!("{name}='{value}' ")))
         .concat();

@@ -50,7 +50,7 @@ kill $pebble; power_off s1; serve s1 "${acme[@]}"; soon says v1 secure issuer.pe
 
 #[test]
 #[long]
-#[needs(pebble, pebble_ari)]
+#[needs(pebble_ari)]
 fn a_certificate_is_renewed_by_an_authority_with_ari() {
     const PEBBLE: &str = "/opt/prism-test/pebble/usr/bin/pebble";
     let lines = r#"serial() { openssl s_client -connect web.test:8443 < /dev/null | openssl x509 -noout -serial; }

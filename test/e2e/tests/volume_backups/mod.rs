@@ -31,28 +31,28 @@ fn prism_and_restic_restore_owners_links_and_holes() {
 
 #[test]
 #[long]
-#[needs(root, minio, restic)]
+#[needs(root, restic)]
 fn an_ordinary_account_backs_up_and_restores() {
     run(AS_USER, "restore");
 }
 
 #[test]
 #[long]
-#[needs(root, minio, restic)]
+#[needs(root)]
 fn a_cluster_restore_finds_volumes_newer_than_its_state() {
     run(AS_ROOT, "later-volumes");
 }
 
 #[test]
 #[long]
-#[needs(root, minio, restic)]
+#[needs(root)]
 fn a_cluster_restore_searches_a_repository_that_was_added_later() {
     run(AS_ROOT, "later-repository");
 }
 
 #[test]
 #[long]
-#[needs(root, minio, restic)]
+#[needs(root)]
 fn a_cluster_restore_refuses_a_damaged_namespace() {
     run(AS_ROOT, "damaged-namespace");
 }
@@ -95,28 +95,28 @@ fn an_ordinary_account_moves_and_drains() {
 
 #[test]
 #[long]
-#[needs(root, minio, restic)]
+#[needs(root)]
 fn a_lost_node_is_recovered_and_never_serves_its_stale_copy() {
     run(AS_ROOT, "node-loss");
 }
 
 #[test]
 #[long]
-#[needs(root, minio, procps, restic)]
+#[needs(root, procps)]
 fn a_killed_backup_thaws_the_service() {
     run(AS_ROOT, "killed");
 }
 
 #[test]
 #[long]
-#[needs(root, minio, procps, restic)]
+#[needs(root, procps)]
 fn an_ordinary_accounts_killed_backup_thaws_the_service() {
     run(AS_USER, "killed");
 }
 
 #[test]
 #[long]
-#[needs(root, minio, restic)]
+#[needs(root, restic)]
 fn a_schedule_runs_its_hook_and_expires_old_backups() {
     run(AS_ROOT, "schedule");
 }
@@ -130,14 +130,14 @@ fn the_example_stack_survives_moves_and_the_loss_of_every_disk() {
 
 #[test]
 #[long]
-#[needs(root, minio, restic)]
+#[needs(root)]
 fn no_copy_fills_a_nodes_disk() {
     run(AS_ROOT, "full-disk");
 }
 
 #[test]
 #[long]
-#[needs(root, minio, restic)]
+#[needs(root)]
 fn a_drain_moves_a_stopped_sandbox() {
     run(AS_ROOT, "sandbox-drain");
     run(AS_USER, "sandbox-drain");
@@ -145,7 +145,7 @@ fn a_drain_moves_a_stopped_sandbox() {
 
 #[test]
 #[long]
-#[needs(root, minio, restic)]
+#[needs(root)]
 fn a_move_fails_if_its_service_crashes_on_the_target() {
     run(AS_ROOT, "move-crash");
 }

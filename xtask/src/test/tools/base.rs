@@ -11,9 +11,9 @@ pub const BASE_PROGRAMS: &[&str] = &[
      split stat stdbuf stty sum sync tac tail tee test timeout touch tr true truncate tsort tty uname uniq unlink wc whoami yes",
     "awk cmp diff egrep fgrep find grep gunzip gzip hostname sed tar tput which xargs zcat",
     // util-linux
-    "chrt dmesg fallocate findmnt flock getopt ionice ipcmk ipcrm ipcs losetup lscpu mount mountpoint pivot_root prlimit renice rev script
+    "chrt dmesg fallocate findmnt flock getopt ionice ipcmk ipcrm ipcs losetup lscpu mount mountpoint pivot_root prlimit renice rev runuser script
      setpriv setsid su taskset umount",
-    "groupadd nologin useradd",
+    "chpasswd groupadd nologin useradd",
     // The C library and compiler
     "getconf getent iconv ldconfig ldd locale ar as cc gcc ld nm objcopy readelf strip",
     "git git-receive-pack git-upload-archive git-upload-pack python3",

@@ -50,6 +50,12 @@ impl Needs {
         self.0.contains(name)
     }
 
+    /// A tool of the set that only `scripts/setup-test-host --long` installs, if there is one.
+    pub fn long_tier_tool(&self) -> Option<&'static str> {
+        let tool = self.tools().find(|tool| tool.is_for_long_tier)?;
+        Some(tool.name)
+    }
+
     fn tools(&self) -> impl Iterator<Item = &'static Tool> {
         TOOLS.iter().filter(|tool| self.contains(tool.name))
     }
@@ -99,10 +105,12 @@ pub struct HostViews {
 }
 
 impl HostViews {
-    /// Views are prepared in the existing directory `scratch`. They never hide it or the checkout.
+    /// Views are prepared in the existing directory `scratch`. They never hide it, the checkout or the built programs.
     pub fn new(scratch: PathBuf, checkout: PathBuf) -> Self {
+        let mut kept = vec![scratch.clone(), checkout];
+        kept.extend(std::env::current_exe());
         Self {
-            kept: vec![scratch.clone(), checkout],
+            kept,
             scratch,
             views: Mutex::default(),
             why_not_hidden: OnceLock::new(),

@@ -14,6 +14,8 @@ pub struct Tool {
     pub probe: Option<&'static str>,
     /// How to get the tool.
     pub advice: &'static str,
+    /// Whether CI lacks the tool, so that only tests of the long tier may declare it.
+    pub is_for_long_tier: bool,
 }
 
 impl Tool {
@@ -29,6 +31,7 @@ impl Tool {
     const fn for_long_tier(name: &'static str, required: &'static str) -> Self {
         Self {
             required,
+            is_for_long_tier: true,
             ..Self::other(name, "sudo scripts/setup-test-host --long")
         }
     }
@@ -41,6 +44,7 @@ impl Tool {
             includes: &[],
             probe: None,
             advice,
+            is_for_long_tier: false,
         }
     }
 
@@ -77,7 +81,8 @@ pub const TOOLS: &[Tool] = &[
     Tool::installed("uidmap", "newuidmap newgidmap"),
 
     // Small programs
-    Tool::installed("busybox", "busybox"),
+    Tool::installed("busybox", "busybox")
+        .probe(r#"! ldd "$(command -v busybox)" >/dev/null 2>&1 || { echo it is not statically linked >&2; false; }"#),
     Tool::installed("curl", "curl"),
     Tool::installed("e2fsprogs", "mke2fs e2fsck debugfs dumpe2fs").also("mkfs.ext4 resize2fs tune2fs"),
     Tool::installed("jq", "jq"),
@@ -94,7 +99,7 @@ pub const TOOLS: &[Tool] = &[
     Tool::installed("moto", "/opt/prism-test/moto/bin/python"),
     Tool::installed("nginx", "nginx"),
     Tool::installed("pebble", "pebble"),
-    Tool::installed("postgres", "/usr/lib/postgresql").also("psql pg_* perl"),
+    Tool::installed("postgres", "/usr/lib/postgresql/*/bin/initdb").also("/usr/lib/postgresql psql pg_* perl"),
     Tool::installed("prometheus", "prometheus promtool"),
     Tool::installed("redis", "redis-server redis-cli"),
     Tool::installed("slurm", "munged slurmctld slurmd sbatch").also("mungekey slurmstepd scancel scontrol sinfo squeue srun sacct")
@@ -120,6 +125,7 @@ pub const TOOLS: &[Tool] = &[
     Tool::installed("restic", "/opt/prism-test/restic/bin/restic"),
     Tool::installed("sandbox_python", "/usr/local/lib/prism").also("fc-list lsb_release"),
     Tool::installed("typescript", "/opt/prism-test/typescript/build /opt/prism-test/typescript/lint").includes(&["node22"]),
+    Tool::other("cargo", "").also("cargo rustc"),
     Tool::other("clippy", "rustup component add clippy").probe("cargo clippy --version"),
     Tool::other("rustfmt", "rustup component add rustfmt").probe("cargo fmt --version"),
 
@@ -136,6 +142,7 @@ pub const TOOLS: &[Tool] = &[
     Tool::for_long_tier("gitea", "/opt/prism-test/servers/bin/gitea"),
     Tool::for_long_tier("macos_toolchain", "/opt/prism-test/macos/bin/cargo /opt/prism-test/zig/bin/cargo-zigbuild"),
     Tool::for_long_tier("minio", "/opt/prism-test/servers/bin/minio"),
+    Tool::for_long_tier("npm", "npm").includes(&["node"]),
     Tool::for_long_tier("pebble_ari", "/opt/prism-test/pebble/usr/bin/pebble"),
     Tool::for_long_tier("podman", "/opt/prism-test/servers/bin/podman").also("dpkg dpkg-query"),
     Tool::for_long_tier("scikit_learn", "/opt/prism-test/venv/bin/python"),

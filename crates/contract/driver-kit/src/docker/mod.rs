@@ -1,5 +1,5 @@
 //! A private Docker engine for tests and benchmarks, in a network namespace without a route out.
-//! It needs root and [`DockerEngine::PROGRAMS`]. Methods block, and panic on failure.
+//! A test that uses it needs the tool `docker`. Methods block, and panic on failure.
 
 mod images;
 mod process;
@@ -41,17 +41,6 @@ enum EngineVariant {
 }
 
 impl DockerEngine {
-    /// The programs that must be installed. BusyBox must be statically linked.
-    pub const PROGRAMS: &[&str] = &[
-        "busybox",
-        "docker",
-        "dockerd",
-        "docker-registry",
-        "ip",
-        "nsenter",
-        "unshare",
-    ];
-
     /// Starts an engine without images.
     pub fn start() -> Self {
         Self::launch(EngineVariant::Installed)

@@ -10,7 +10,7 @@ use std::process::Command;
 use prism_test_kit::every_test;
 use tempfile::TempDir;
 
-every_test!(group(guests), long, needs(procps, qemu));
+every_test!(group(guests), long, needs(qemu));
 
 const GUESTS: &str = "/opt/prism-test/guests";
 

@@ -4,6 +4,7 @@ use std::fs;
 use std::io::{self, BufRead, BufReader, Write};
 use std::thread;
 
+use prism_test_kit::needs;
 use prism_vm_protocol::shim::{ControlRequest, MachineState};
 
 use super::microvm::{exec, microvm, spawn_stub};
@@ -35,6 +36,7 @@ fn a_busy_command_keeps_its_input_output_and_status() {
 }
 
 #[test]
+#[needs(procps)]
 fn a_suspension_releases_memory_and_its_failures_keep_the_guest() {
     let (_dir, config) = microvm(None);
     let shim = TestShim::start(&config);

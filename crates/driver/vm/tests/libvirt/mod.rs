@@ -40,7 +40,7 @@ pub const CASES: &[Case] = isolated_cases![
 ];
 pub const DECLARATIONS: &[Case] = &[
     declaration!("", long),
-    declaration!("", needs(libvirt, ssh)),
+    declaration!("", needs(libvirt)),
     declaration!("a_vm_stopped_from_outside_is_lost_and_can_restart", quick),
 ];
 

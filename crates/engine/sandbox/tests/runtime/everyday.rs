@@ -185,7 +185,7 @@ fn background_processes_can_keep_writing_output() {
 /// A supervisor keeps running across many package upgrades on its host.
 fn newly_installed_host_programs_are_visible() {
     if !std::path::Path::new("/etc/alternatives").is_dir() {
-        prism_test_kit::skip!("/etc/alternatives does not exist");
+        prism_test_kit::skip_optional!("/etc/alternatives does not exist");
     }
     struct Installed(std::path::PathBuf);
     impl Drop for Installed {

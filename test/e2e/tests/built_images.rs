@@ -22,7 +22,7 @@ fn run(lines: &str) {
 #[test]
 fn an_image_outlives_the_node_that_built_it() {
     run(r"worker s1 w1; prismctl node cordon s1; build one
-says '^web:latest +s1, w1' prismctl image ls
+says '^web:latest +(s1, w1|w1, s1)' prismctl image ls
 prismctl node drain w1; power_off w1; unset 'pid[w1]'
 worker s1 w2; runs web one
 soon says '^web:latest .*w2' prismctl image ls");
@@ -32,7 +32,7 @@ soon says '^web:latest .*w2' prismctl image ls");
 fn an_exported_image_can_be_uploaded_to_every_node() {
     run(r"worker s1 w1; build one; prismctl image export web web.tar
 prismctl image rm web; fails 'no built image' prismctl image export web web.tar
-says 's1, w1' prismctl image load web.tar --name copy; runs copy one");
+says 's1, w1|w1, s1' prismctl image load web.tar --name copy; runs copy one");
 }
 
 #[test]

@@ -290,14 +290,23 @@ fn server_startup_errors() {
          next: run prismctl info, or use another directory: --data-dir DIR\n  \
          more: prismctl explain PRISM-D001",
     );
-    assert_error(
-        place,
-        dev(place, &["--data-dir", "/proc/none"]),
-        1,
-        "error: cannot use the data directory /proc/none: No such file or directory; nothing was started; choose \
-         another with --data-dir\n  next: choose a directory that this user can write to: --data-dir DIR\n  \
-         more: prismctl explain PRISM-D002",
-    );
+    let unusable = dev(place, &["--data-dir", "/proc/none"]);
+    if rustix::process::geteuid().is_root() {
+        assert_error(
+            place,
+            unusable,
+            1,
+            "error: cannot use the data directory /proc/none: No such file or directory; nothing was started; choose \
+             another with --data-dir\n  next: choose a directory that this user can write to: --data-dir DIR\n  \
+             more: prismctl explain PRISM-D002",
+        );
+    } else {
+        prism_test_kit::assert_contains!(
+            unusable.expect(1).stderr,
+            "permission denied",
+            "PRISM-D002"
+        );
+    }
     assert_error(
         place,
         dev(

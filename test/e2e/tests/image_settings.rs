@@ -1,6 +1,7 @@
 //! Tests an image's `ENTRYPOINT`, `CMD`, `WORKDIR` and `USER` in jobs and sandboxes.
 
 use prism_e2e::TestEnv;
+use prism_test_kit::needs;
 
 use crate::host_image::HOST_IMAGE;
 
@@ -17,6 +18,7 @@ fn with_image(lines: &str) {
 }
 
 #[test]
+#[needs(root)]
 fn a_job_uses_the_images_settings_on_request_or_without_a_command() {
     with_image(
         r#"same "$(run -- /opt/report own)" 'own 0 /work /work'
@@ -31,6 +33,7 @@ same "$(run --user app --workdir /srv --file private -- 'echo two >> /work/priva
 }
 
 #[test]
+#[needs(root)]
 fn a_sandbox_uses_the_images_settings_on_request() {
     with_image(
         r#"sb create --name bare --image app; fails /bin/prepare sb exec bare -- report own

@@ -190,7 +190,13 @@ impl<'a> Session<'a> {
 
 impl Drop for Session<'_> {
     fn drop(&mut self) {
-        if let Err(e) = fs::remove_dir_all(&self.scratch) {
+        let removed = fs::remove_dir_all(&self.scratch).or_else(|_| {
+            // Sandboxes leave directories that only root can enter as they are.
+            let mut chmod = Command::new("chmod");
+            chmod.args(["-R", "u+rwX"]).arg(&self.scratch).output()?;
+            fs::remove_dir_all(&self.scratch)
+        });
+        if let Err(e) = removed {
             eprintln!("xtask: {:?} was not removed: {e}", self.scratch);
         }
     }

@@ -196,7 +196,10 @@ fn an_unsandboxed_program_keeps_the_original_user_namespace() {
     });
     node.run(launch);
     let own = std::fs::read_link("/proc/self/ns/user").unwrap();
-    assert_eq!(node.stdout("p"), format!("{}\n0\n3000000\n", own.display()));
+    // The owner is not 0 if the test runner itself uses a user namespace.
+    let owner = std::os::unix::fs::MetadataExt::uid(&std::fs::metadata("/").unwrap());
+    let expected = format!("{}\n{owner}\n3000000\n", own.display());
+    assert_eq!(node.stdout("p"), expected);
 }
 
 fn a_killed_launcher_is_reported_and_active_runs_survive() {

@@ -1,7 +1,7 @@
 //! State shared by one run of `cargo xtask test`: the build, the selected tests, scratch space and tools.
 
 use std::fs;
-use std::os::unix::fs::chown;
+use std::os::unix::fs::{PermissionsExt, chown};
 use std::path::PathBuf;
 use std::process::Command;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -57,9 +57,8 @@ impl<'a> Session<'a> {
     /// Creates the scratch directory, which is removed on drop.
     pub fn new(repo: &'a Repo, options: &'a TestOptions) -> Result<Self> {
         // Kept short: it holds Unix sockets, whose paths are limited to 107 bytes.
-        let scratch = std::env::temp_dir().join(format!("px{}", std::process::id()));
-        ensure!(!scratch.exists(), "{scratch:?} exists; remove it");
-        create_readable(&scratch)?;
+        let scratch = tempfile::Builder::new().prefix("px").tempdir()?.keep();
+        fs::set_permissions(&scratch, fs::Permissions::from_mode(0o755))?;
         Ok(Self {
             repo,
             options,

@@ -44,6 +44,7 @@ touch done; wait $live; wait $thin; ask 'sandboxes/box/files?path=thin' | cmp - 
 
 #[test]
 #[long]
+#[needs(node)]
 fn a_client_rejected_mid_upload_receives_the_status() {
     bash(
         r#"same "$(node --input-type=module -e 'for (let i = 0; i < 8; i++) for (const token of ["old", process.env.token]) {

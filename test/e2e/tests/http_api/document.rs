@@ -16,7 +16,7 @@ same "$( ({run}) | xargs)" "COMPLETED 0 1 COMPLETED 7 8""#
 
 #[test]
 #[long]
-#[needs(api_clients, curl)]
+#[needs(api_clients, curl, java)]
 fn a_generated_python_client_works() {
     check_generated_client(
         "python",
@@ -26,7 +26,7 @@ fn a_generated_python_client_works() {
 
 #[test]
 #[long]
-#[needs(api_clients, curl, tsc)]
+#[needs(api_clients, curl, java, tsc)]
 fn a_generated_typescript_client_works() {
     check_generated_client(
         "typescript-fetch",
@@ -36,7 +36,7 @@ fn a_generated_typescript_client_works() {
 
 #[test]
 #[long]
-#[needs(api_clients, cargo, curl)]
+#[needs(api_clients, cargo, curl, java)]
 fn a_generated_rust_client_works() {
     // Tests get a temporary home. Only rustup's cargo sets `CARGO_HOME`.
     let default_home = format!("{}/.cargo", option_env!("HOME").unwrap_or_default());
@@ -68,7 +68,7 @@ $tools/bin/python $here/examples.py | tee /dev/stderr > refused; same "$(cut -d'
 
 #[test]
 #[long]
-#[needs(root, curl, iproute2, jq)]
+#[needs(root, api_clients, curl, iproute2, jq)]
 fn a_fuzzer_finds_no_undocumented_response() {
     without_network(
         r#"box; answers 200 sandboxes/box/exec -d '{"id": "first", "argv": ["echo"]}'

@@ -30,6 +30,7 @@ job cluster true; same "$(about 'subject=cluster&kind=job') $(about subject=clus
 
 #[test]
 #[long]
+#[needs(curl)]
 fn an_ambiguous_name_is_rejected_only_for_the_selected_kind() {
     bash(
         r#"for team in red blue; do prismctl namespace create $team; job box true "\"namespace\": \"$team\","; answers 201 "sandboxes?namespace=$team" -d "{\"name\": \"twin\", $small}"; done
@@ -40,6 +41,7 @@ box; same "$(about 'subject=box&kind=sandbox')" "$(made)""#,
 
 #[test]
 #[long]
+#[needs(curl)]
 fn cursors_stay_with_their_job_when_its_name_is_reused() {
     bash(
         r#"job it 'sleep 600'; old=$(made); soon answers 200 jobs/it/logs; next=$(ask 'events?subject=it&limit=1' | jq -r .next)
@@ -54,6 +56,7 @@ same "$(about "subject=it&last_event_id=$(sed -n '/^id: /{s///p;q}' stream)")" $
 
 #[test]
 #[long]
+#[needs(curl)]
 fn prismctl_follows_the_same_sandbox_after_a_restart() {
     bash(
         r#"box; prismctl events -f --subject box > seen & soon grep sandbox.running seen

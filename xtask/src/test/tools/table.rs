@@ -140,6 +140,7 @@ pub const TOOLS: &[Tool] = &[
     Tool::for_long_tier("e2b_frameworks", "/opt/prism-test/e2b/inspect /opt/prism-test/e2b/langchain /opt/prism-test/e2b/pydantic")
         .also("adduser chfn file gpasswd perl userdel").includes(&["e2b", "procps"]),
     Tool::for_long_tier("gitea", "/opt/prism-test/servers/bin/gitea"),
+    Tool::for_long_tier("java", "java"),
     Tool::for_long_tier("macos_toolchain", "/opt/prism-test/macos/bin/cargo /opt/prism-test/zig/bin/cargo-zigbuild"),
     Tool::for_long_tier("minio", "/opt/prism-test/servers/bin/minio"),
     Tool::for_long_tier("npm", "npm").includes(&["node"]),

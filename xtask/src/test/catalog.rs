@@ -16,7 +16,7 @@ pub struct TestRun {
     pub program: TestProgram,
     /// The full names of the tests; never empty.
     pub names: Vec<String>,
-    /// What the tests declare.
+    /// The tier, tools and group of the tests.
     pub declared: Declared,
 }
 

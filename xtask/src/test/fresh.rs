@@ -38,7 +38,7 @@ pub fn run(session: &Session<'_>) -> Result<Outcome> {
     })
 }
 
-/// What the output of the two commands lacks.
+/// Describes the first expected result that is missing from the output, if any.
 fn problem(output: &str) -> Option<String> {
     if !output
         .lines()

@@ -38,7 +38,7 @@ pub struct Session<'a> {
     pub slots: TestSlots,
     /// Limits emulated guests, each of which keeps a CPU busy.
     pub guest_slots: TestSlots,
-    /// What tests with different tools see of this host.
+    /// The views of this host, one for each set of declared tools.
     pub views: HostViews,
     /// The tests that did not run.
     pub skips: SkipLog,

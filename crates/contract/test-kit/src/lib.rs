@@ -1,5 +1,4 @@
-//! What tests in every crate share: the declaration of their tier and tools, skips that libtest would count as passed,
-//! and assertions.
+//! Test support for every crate: attributes that declare a tier and tools, reports of skipped tests, and assertions.
 
 #![forbid(unsafe_code)]
 

@@ -5,7 +5,7 @@ TYPE_CHECKING = False
 _EXPORTS = {
     "_codec": "decode",
     "agents.actions": "Pending first",
-    "agents.actors": "Actor method",
+    "agents.actors": "Actor method on_message",
     "agents.directory": "checkpoint db directory",
     "agents.fibers": "Fiber cleanup fiber parallel",
     "agents.keys": "Key delete_key get_key set_key watch_key",
@@ -14,8 +14,10 @@ _EXPORTS = {
     "agents.pins": "pin",
     "agents.program": "Agent agent info",
     "agents.queries": "query",
+    "agents.root_fiber": "root_fiber",
     "agents.steps": "current_step report_usage step stream",
     "agents.subagents": "Budget Child cancel join spawn",
+    "agents.turns": "Turn current_turn",
     "agents.work": "Approval CommandResult approval command run_job run_sweep sleep sleep_until",
     "compute.client": "Client",
     "compute.executor": "Executor",
@@ -29,7 +31,7 @@ _EXPORTS = {
 if TYPE_CHECKING:
     from ._codec import decode as decode
     from .agents.actions import Pending as Pending, first as first
-    from .agents.actors import Actor as Actor, method as method
+    from .agents.actors import Actor as Actor, method as method, on_message as on_message
     from .agents.directory import checkpoint as checkpoint, db as db, directory as directory
     from .agents.fibers import Fiber as Fiber, cleanup as cleanup, fiber as fiber, parallel as parallel
     from .agents.keys import (
@@ -54,6 +56,7 @@ if TYPE_CHECKING:
     from .agents.pins import pin as pin
     from .agents.program import Agent as Agent, agent as agent, info as info
     from .agents.queries import query as query
+    from .agents.root_fiber import root_fiber as root_fiber
     from .agents.steps import (
         current_step as current_step,
         report_usage as report_usage,
@@ -67,6 +70,7 @@ if TYPE_CHECKING:
         join as join,
         spawn as spawn,
     )
+    from .agents.turns import Turn as Turn, current_turn as current_turn
     from .agents.work import (
         Approval as Approval,
         CommandResult as CommandResult,

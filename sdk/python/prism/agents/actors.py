@@ -1,28 +1,23 @@
-"""Agents that serve typed methods, and the proxies that call them."""
+"""Agents that serve messages and typed methods, and the proxies that call them."""
 
 from __future__ import annotations
 
-import copy
 import functools
 import inspect
 from collections.abc import Callable
-from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar, cast, overload
 
 from .._dual import Async, P, T, call_user, is_async
-from .._hints import bound_hints, field_hints
-from .._json import restore_recorded, store, untagged
-from .._schema import method_schemas
-from ..errors import describe, print_traceback
+from .._json import untagged
+from .._schema import method_schemas, schema
 from .actions import Action, Duration, Plan, span
-from .fibers import fiber
-from .messages import Message, receive, reply
 from .program import Entry, Server, register, run_entry
 from .queries import queries_of, require_plain
 from .scope import current
 from .session import Json
 from .signature import Signature
 from .subagents import Budget, plan_spawn
+from .turns import TurnLoop
 
 if TYPE_CHECKING:
     from typing_extensions import Concatenate, Unpack
@@ -32,6 +27,8 @@ A = TypeVar("A", bound="Actor")
 
 class Method(Generic[P, T]):
     """An action on a proxy, and an ordinary method on `self`."""
+
+    takes_messages = False
 
     def __init__(self, function: Callable[..., Any], read_only: bool = False) -> None:
         self.function, self.signature = function, Signature(function, method=True)
@@ -47,6 +44,14 @@ class Method(Generic[P, T]):
         plan: Plan[T] = Plan("call", target, functools.partial(self.signature.decode, "return"))
         return plan.carry("body", body, lambda: self._encode(body))
 
+    def arguments(self, body: Any) -> dict[str, Any]:
+        """Decode the body of a call."""
+        return self.signature.arguments(body)
+
+    def schemas(self) -> Json:
+        """Describe the body and the result."""
+        return method_schemas(self.function)
+
     def _encode(self, body: Json) -> Any:
         try:
             return self.signature.encode_input(body)
@@ -57,6 +62,44 @@ class Method(Generic[P, T]):
             except TypeError:
                 return plain  # The receiver refuses it, with the error that callers handle.
             raise
+
+
+class MessageHandler(Method[P, T]):
+    """A method whose only argument is the whole body."""
+
+    takes_messages = True
+
+    def __init__(self, function: Callable[..., Any]) -> None:
+        super().__init__(function)
+        parameters = list(inspect.signature(function).parameters)
+        if len(parameters) != 2:
+            raise TypeError(f"{function.__qualname__} must take `self` and the message's body")
+        self._parameter = parameters[1]
+
+    def plan(self, target: Json, /, *args: Any, **kwargs: Any) -> Plan[T]:
+        body = inspect.signature(self.function).bind(None, *args, **kwargs).arguments.get(self._parameter)
+        plan: Plan[T] = Plan("call", target, functools.partial(self.signature.decode, "return"))
+        return plan.carry("body", body, lambda: self.signature.encode(self._parameter, body))
+
+    def arguments(self, body: Any) -> dict[str, Any]:
+        return {self._parameter: self.signature.decode(self._parameter, body)}
+
+    def schemas(self) -> Json:
+        hints = {"input": self._parameter, "output": "return"}
+        return {side: schema(self.signature.hint(name)) for side, name in hints.items()}
+
+
+@overload
+def on_message(function: Callable[Concatenate[Any, P], Async[T]]) -> Method[P, T]: ...
+@overload
+def on_message(function: Callable[Concatenate[Any, P], T]) -> Method[P, T]: ...
+def on_message(function: Any) -> Any:
+    """Give a method of an `Actor` the body of each message whose subject names no other method.
+
+    A call of the method by its name does the same, and returns the result. If the method raises an
+    exception, the turn fails and the actor's attributes return to their last saved values.
+    """
+    return MessageHandler(function)
 
 
 class _Decorator(Protocol):
@@ -95,9 +138,9 @@ class _Spawner(Generic[P]):
 
 
 class Actor:
-    """An agent that serves its methods one call at a time, until it is cancelled or its parent ends.
+    """An agent that serves one message or call at a time, until it is cancelled or its parent ends.
 
-    The input gives the constructor's arguments. After each call, the directory and the attributes
+    The input gives the constructor's arguments. After each turn, the directory and the attributes
     without a leading underscore are saved. They are rebuilt from the class's hints.
     """
 
@@ -105,6 +148,8 @@ class Actor:
         super().__init_subclass__(**kwargs)
         if reserved := _methods(cls).keys() & vars(Actor).keys():
             raise TypeError(f"{cls.__name__}.{min(reserved)} hides a method of prism.Actor; rename it")
+        if len(handlers := [name for name, exposed in _methods(cls).items() if exposed.takes_messages]) > 1:
+            raise TypeError(f"{cls.__name__} has @prism.on_message on {' and '.join(handlers)}; keep one")
         register(cls.__name__, actor_entry(cls))
 
     @_Spawner
@@ -135,76 +180,18 @@ def _methods(cls: type) -> dict[str, Method[Any, Any]]:
 
 def actor_entry(cls: type[Actor]) -> Entry:
     """Return the code that serves an actor class."""
-    functions = {name: exposed.function for name, exposed in _methods(cls).items()}
+    methods = _methods(cls)
     return Entry(
         cls.__module__,
         functools.partial(_serve, cls),
-        any(map(is_async, functions.values())),
-        lambda: {name: method_schemas(function) for name, function in functions.items()},
+        any(is_async(exposed.function) for exposed in methods.values()),
+        lambda: {name: exposed.schemas() for name, exposed in methods.items()},
     )
 
 
 async def _serve(cls: type[Actor], input: Any) -> None:
-    arguments = Signature(cls.__init__, method=True).arguments(input)
-    methods, session = _methods(cls), current().session
-    unbound = {name: exposed for name, exposed in methods.items() if exposed.read_only}
-    if unbound:
-        queries_of(session).expect(unbound)
+    arguments, methods = Signature(cls.__init__, method=True).arguments(input), _methods(cls)
+    if read_only := [name for name, exposed in methods.items() if exposed.read_only]:
+        queries_of(current().session).expect(read_only)
     actor = await call_user(functools.partial(cls, **arguments))
-    with fiber("calls") as calls:
-        while True:
-            for name, value in (calls.state or {}).items():
-                vars(actor)[name] = restore_recorded(bound_hints(cls).get(name, Any), value)
-            while unbound:
-                name, exposed = unbound.popitem()
-                queries_of(session).register(
-                    name, exposed.signature, functools.partial(_read, actor, exposed)
-                )
-            await _dispatch(actor, methods, await receive.aio())
-            await calls.stash.aio(_state(actor))
-
-
-def _read(actor: Actor, exposed: Method[Any, Any], /, **arguments: Any) -> Any:
-    """Call a read-only method on a copy, because a replay would not repeat its changes."""
-    clone = copy.copy(actor)
-    for name, value in list(vars(clone).items()):
-        if name[0] != "_":
-            with suppress(TypeError):  # In mid-turn, an attribute may hold a client or a lock.
-                vars(clone)[name] = copy.deepcopy(value)
-    return exposed.function(clone, **arguments)
-
-
-def _state(actor: Actor) -> Json:
-    cls: Any = type(actor)
-    state = {}
-    for name, value in vars(actor).items():
-        try:
-            if name[0] != "_":
-                state[name] = store(field_hints(cls).get(name, Any), value)
-        except TypeError as error:
-            raise TypeError(f"cannot save {cls.__name__}.{name}: {error}") from None
-    return state
-
-
-@Action
-def _typed_reply(message: Message, signature: Signature, result: object) -> Plan[Any]:
-    plan: Plan[Any] = Plan("reply", {"call": message.call})
-    return plan.carry("result", result, lambda: signature.encode("return", result))
-
-
-async def _dispatch(actor: Actor, methods: dict[str, Method[Any, Any]], message: Message) -> None:
-    """Serve a call. A plain message runs the method that its subject names, without a reply."""
-    try:
-        exposed = methods.get(message.subject or "")
-        if exposed is None:
-            raise LookupError(f"no method {message.subject!r}; use one of: {', '.join(methods)}")
-        arguments = exposed.signature.arguments(message.body)
-        result = await call_user(functools.partial(exposed.function, actor, **arguments))
-        if message.call and message.sender:
-            await _typed_reply.aio(message, exposed.signature, result)
-        elif message.call:
-            await reply.aio(message, untagged(result))
-    except Exception as error:
-        print_traceback(error)
-        if message.call:
-            await reply.aio(message, error=describe(error))
+    await TurnLoop(actor, methods).run()

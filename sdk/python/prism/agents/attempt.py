@@ -23,7 +23,7 @@ from ..errors import (
     print_traceback,
 )
 from .mutations import Mutations
-from .policy import prepare, seconds
+from .policy import Duration, prepare, seconds, span
 from .scope import Scope
 from .session import FINISHED, VALUE_BYTES_MAX, Json, result_of
 from .shared_mutations import SharedMutations
@@ -44,6 +44,8 @@ class Attempt:
         self.number: int = step["attempt"]
         self.effect_key: str = step["effect_key"]
         self.tokens, self.cost, self.streamed_bytes = 0, 0.0, 0
+        # If the attempt fails, the next one waits at least this long, as for a `Retry-After` header.
+        self.retry_after: Duration | None = None
         # Whether adapters stream the model's tokens, and the text that they have streamed.
         self.relays, self.relayed, self.relaying = True, "", threading.Lock()
         self._effects: Json = {}
@@ -220,7 +222,9 @@ class LocalStep:
             return await self._session.call("finish", self._failure(attempt, error, retry=False))
 
     def _failure(self, attempt: Attempt, error: BaseException, *, retry: bool) -> Json:
-        failure = {"message": describe(error), "retry": retry}
+        failure: Json = {"message": describe(error), "retry": retry}
+        if attempt.retry_after is not None and self._session.has_turns:
+            failure["retry_after"] = span(attempt.retry_after)
         if self._session.replays:
             failure["kind"] = (isinstance(error, StepFailed) and error.type) or type(error).__name__
         return attempt._outcome(error=failure)

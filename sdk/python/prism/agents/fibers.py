@@ -54,23 +54,35 @@ class Fiber(Generic[T]):
         except TypeError as error:
             raise TypeError(f"cannot stash {scope.path}: {error}; check the `hint` of prism.fiber") from None
         restored = restore(self._hint, json.loads(text))
-        saved = {"number": scope.stash + 1, "state": json.loads(text)}
-        body = {"fiber": scope.path, "keep": [step.name for step in keep], **saved}
-        if scope.is_ordered():
-            cancel_before_stash(scope.session, scope.path, body)
+        fields = {"state": json.loads(text), "keep": [step.name for step in keep]}
 
-        async def commit() -> Json:
-            reply = await scope.session.call("stash", body)
-            scope.advance()
+        def committed() -> None:
             self.state = restored
             # The retry of an enclosing step enters this fiber again in the same process.
-            self._stashes[scope.path] = saved
-            for path in list(self._stashes):
-                if path.startswith(f"{scope.path}/"):
-                    self._stashes.pop(path, None)
-            return reply
+            self._stashes[scope.path] = {"number": scope.stash, "state": fields["state"]}
 
-        await perform(current(), Call("other", (), commit))
+        await self._commit(fields, committed)
+
+    async def _commit(self, fields: Json, committed: Callable[[], None]) -> None:
+        await commit_stash(self._scope, fields, committed)
+
+
+async def commit_stash(scope: Scope, fields: Json, committed: Callable[[], None] = lambda: None) -> None:
+    """Send a fiber's next stash. `committed` runs before any other task can see its effects."""
+    body = {"fiber": scope.path, "number": scope.stash + 1, **fields}
+    if scope.is_ordered():
+        cancel_before_stash(scope.session, scope.prefix, body)
+
+    async def commit() -> Json:
+        reply, stashes = await scope.session.call("stash", body), scope.session.started["stashes"]
+        scope.advance()
+        for path in list(stashes):
+            if path and path.startswith(scope.prefix):
+                stashes.pop(path, None)
+        committed()
+        return reply
+
+    await perform(current(), Call("other", (), commit))
 
 
 class FiberBlock(ContextDecorator, Generic[T]):
@@ -120,9 +132,14 @@ def fiber(name: str, initial: Any = None, *, hint: Any = None, skippable: bool =
 
     In a task that races with others, use `async with`. It records when a block that stashed has ended.
     """
-    if hint is None:
-        hint = Any if initial is None or type(initial) is int else type(initial)
-    return FiberBlock(name, initial, hint, skippable)
+    return FiberBlock(name, initial, state_hint(initial, hint), skippable)
+
+
+def state_hint(initial: object, hint: Any) -> Any:
+    """Return the type that a fiber's state is rebuilt as."""
+    if hint is not None:
+        return hint
+    return Any if initial is None or type(initial) is int else type(initial)
 
 
 @contextmanager

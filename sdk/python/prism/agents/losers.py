@@ -24,12 +24,12 @@ def cancel_dropped(session: Session, at_least: int = _BATCH) -> None:
                 session.cancellations.add(name)
 
 
-def cancel_before_stash(session: Session, fiber: str, stash: object) -> None:
+def cancel_before_stash(session: Session, prefix: str, stash: object) -> None:
     """Also queue the fiber's receives from earlier processes, unless a stash mentions them."""
     cancel_dropped(session, 1)
     history, stashes = session.history, b""
     for name, step in history.open.items():
-        if step["kind"] == "receive" and name.startswith(f"{fiber}/") and name not in history.reached:
+        if step["kind"] == "receive" and name.startswith(prefix) and name not in history.reached:
             stashes = stashes or dumps([stash, session.started["stashes"]])
             if dumps(name)[1:-1] not in stashes:
                 history.reach([name])

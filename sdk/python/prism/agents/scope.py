@@ -21,6 +21,7 @@ from .session import Json, Session
 
 if TYPE_CHECKING:
     from .attempt import Attempt
+    from .turns import Turn
 
 _ESCAPES = {code: f"%{code:02X}" for code in (*b"%/@#", *range(32), *range(127, 160))}
 _LABEL_BYTES_MAX = 80
@@ -49,6 +50,7 @@ class Scope:
         # Whether the thread belongs to `prism.parallel`, whose results do not depend on timing.
         self.joined = False
         self.attempt: Attempt | None = None
+        self.turn: Turn | None = None
         self.writer: str | None = None
         # The read-only method that runs in this scope.
         self.query: str | None = None
@@ -69,8 +71,13 @@ class Scope:
         child = Scope(self.session, path)
         child.cleanup, child.attempt, child.writer = self.cleanup, self.attempt, self.writer
         child.skippable, child.joined = self.skippable, self.joined
-        child.step_defaults = self.step_defaults
+        child.step_defaults, child.turn = self.step_defaults, self.turn
         return child
+
+    @property
+    def prefix(self) -> str:
+        """The start of the names in this scope."""
+        return f"{self.path}/" if self.path else ""
 
     def is_ordered(self) -> bool:
         """Return whether code in this scope must take the same decisions in a replay."""
@@ -81,7 +88,7 @@ class Scope:
         name = segment(label)
         if self.stash:
             name = f"{name}@{self.stash}"
-        return f"{self.path}/{name}" if self.path else name
+        return self.prefix + name
 
     def claim(self, label: str, inputs: str = "", *, ordered: bool = False) -> str:
         """Name the next call. With `ordered`, the caller ensures that identical calls are sequential."""
@@ -135,10 +142,19 @@ class Scope:
     def advance(self) -> None:
         """Forget the calls that a stash has dropped."""
         self.stash += 1
+        self.forget_calls()
+        self.session.forget(self.prefix)
+
+    def forget_calls(self) -> None:
+        """Number repeated calls from the start."""
         self.tasks = 0
         self._calls.clear()
         self._shared.clear()
-        self.session.forget(self.path)
+
+    def claimed(self) -> set[str]:
+        """Return the names that `claim` has given out since the last stash."""
+        counts = [(self.qualify(label), count) for (label, _), (count, _) in self._calls.items()]
+        return {name if n == 1 else f"{name}#{n}" for name, count in counts for n in range(1, count + 1)}
 
     def check_can_save(self, operation: str) -> None:
         """Refuse an operation that would wait forever for the step that contains it."""

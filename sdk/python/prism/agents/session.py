@@ -113,6 +113,11 @@ class Session:
 
                 install()
 
+    @property
+    def has_turns(self) -> bool:
+        """Whether the cluster has the feature `turns`, which includes `changes` and `retry_after`."""
+        return "turns" in (self.started.get("features") or ())
+
     def require_replay(self, feature: str) -> None:
         """Refuse a feature that an older cluster lacks."""
         if not self.replays:
@@ -129,10 +134,10 @@ class Session:
             block(self.send("fail", {"message": self._halted, "step": None}))
         raise Stopped(self._halted)
 
-    def forget(self, fiber: str) -> None:
+    def forget(self, prefix: str) -> None:
         """Forget the names that a stash has dropped."""
         for names in (self.timers, self.cancellations.names):
-            names.difference_update([name for name in list(names) if name.startswith(f"{fiber}/")])
+            names.difference_update([name for name in list(names) if name.startswith(prefix)])
 
     async def call(self, name: str, body: Json) -> Json:
         """Send a call after the queued cancellations. In an event loop, the dispatcher sends those."""

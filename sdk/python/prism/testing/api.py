@@ -66,7 +66,7 @@ def _start(agent: AgentRecord, body: Json) -> Json:
         "fence": agent.fence,
         "input": agent.input,
         "cancelled": agent.phase == "CANCELLING",
-        "features": ["replay", "queries"],
+        "features": ["replay", "queries", "turns"],
         "stashes": agent.stashes,
         "queries": agent.queries,
         "open_steps": [step.view() for step in agent.steps.values() if not step.is_final],

@@ -16,7 +16,7 @@ from ..agents.policy import Duration, span
 from ..agents.program import Agent, Entry
 from ..errors import StepFailed, StepTimeout, UsageError, WorkFailed
 from . import actions, mailbox, recovery
-from .records import AgentRecord, Call, label_of
+from .records import AgentRecord, Call, TurnInfo, label_of
 from .simulation import Simulation
 
 Code = Union[Agent[Any], type[Actor]]
@@ -139,6 +139,11 @@ class AgentHandle:
             StepInfo(s.name, label_of(s.name), s.kind, s.state, s.attempt, plain(s.result), s.error)
             for s in self._agent.steps.values()
         ]
+
+    @property
+    def turns(self) -> list[TurnInfo]:
+        """An actor's finished turns, oldest first."""
+        return list(self._agent.turns)
 
     def stream(self, label: str) -> str:
         """Return the text of the latest step with this label or name that has streamed."""

@@ -6,8 +6,9 @@ import hashlib
 
 from ..agents.history import ancestors
 from ..agents.session import FINISHED, Json
+from ..agents.state_changes import apply_changes
 from ..errors import ApiError
-from . import actions, mailbox
+from . import actions, mailbox, turns
 from .errors import Unsupported
 from .records import LOCAL_KINDS, AgentRecord, Message, Step, check_name, failure, millis
 
@@ -24,6 +25,8 @@ def begin(agent: AgentRecord, request: Json) -> Step | None:
     """Begin a step, or return the recorded one."""
     name, kind, cleanup = request["name"], kind_of(request), bool(request.get("cleanup"))
     step = agent.steps.get(name)
+    if request.get("turn"):
+        agent.turn_receive = name
     if not step and not cleanup and agent.is_below_withdrawn(name):
         withdraw(agent, step := agent.steps.setdefault(name, _new_step(agent, request)))
     if step and step.withdrawn and step.has_outcome:
@@ -113,7 +116,7 @@ def finish(agent: AgentRecord, body: Json) -> Step:
             reported = failure("timeout" if error.get("timed_out") else "step_failed", error["message"])
             reported["error"]["kind"] = error.get("kind")
             if error.get("retry", True):
-                retry_later(agent, step, reported)
+                retry_later(agent, step, reported, millis(error.get("retry_after", 0)))
             else:
                 agent.conclude(step, reported)
         else:
@@ -150,7 +153,7 @@ def charge(agent: AgentRecord, usage: Json) -> None:
         charge(agent.parent, usage)
 
 
-def retry_later(agent: AgentRecord, step: Step, outcome: Json) -> None:
+def retry_later(agent: AgentRecord, step: Step, outcome: Json, delay_min: int = 0) -> None:
     """Handle an attempt that stopped with an error."""
     request = step.request
     if outcome["error"]["code"] != "timeout" or request.get("on_crash") == "retry":
@@ -158,7 +161,7 @@ def retry_later(agent: AgentRecord, step: Step, outcome: Json) -> None:
         first = millis(backoff.get("initial", 0.5))
         longest = millis(backoff["max"]) if "max" in backoff else max(first, 30_000)
         delay = min(first * backoff.get("factor", 2) ** min(step.used_attempts - 1, 64), longest)
-        _fail_attempt(agent, step, outcome, agent.cluster.now + round(delay))
+        _fail_attempt(agent, step, outcome, agent.cluster.now + max(round(delay), delay_min))
     elif request.get("on_exhausted") == "raise":
         agent.conclude(step, outcome)
     else:
@@ -217,11 +220,16 @@ def withdraw(agent: AgentRecord, step: Step) -> Message | None:
 
 def stash(agent: AgentRecord, body: Json) -> None:
     """Save a fiber's state, and drop the steps and stashes that it replaces."""
-    prefix = f"{body['fiber']}/"
+    prefix, state = body["fiber"] and f"{body['fiber']}/", body.get("state")
+    if "changes" in body:
+        state = agent.stashes.get(body["fiber"], {"state": {}})["state"]
+        apply_changes(state, body["changes"])
+    if "turn" in body:
+        turns.end(agent, body["turn"])
     for step in [step for step in agent.steps.values() if step.name.startswith(prefix)]:
         if step.is_final and not (step.undelivered or step.name in (prefix, *body.get("keep", ()))):
             del agent.steps[step.name]
         step.skippable = True
     agent.stashes = {fiber: saved for fiber, saved in agent.stashes.items() if not fiber.startswith(prefix)}
-    agent.stashes[body["fiber"]] = {"number": body["number"], "state": body["state"]}
+    agent.stashes[body["fiber"]] = {"number": body["number"], "state": state}
     agent.progressed = True

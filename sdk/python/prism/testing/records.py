@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple, Optional
 
 from ..agents.history import ancestors
 from ..agents.policy import seconds
@@ -140,6 +140,17 @@ class Call:
     outcome: Json | None = None
 
 
+class TurnInfo(NamedTuple):
+    """A finished turn. `steps` has the labels of its steps."""
+
+    number: int
+    state: str
+    body: Any
+    result: Any
+    error: Optional[str]
+    steps: list[str]
+
+
 @dataclass
 class Timer:
     every: int
@@ -177,6 +188,9 @@ class AgentRecord:
     # The steps that are unfinished or may become so again, and some that have finished.
     active: dict[Step, None] = field(default_factory=dict)
     stashes: dict[str, Json] = field(default_factory=dict)
+    # The `receive` whose message starts the next turn, and the finished turns.
+    turn_receive: str | None = None
+    turns: list[TurnInfo] = field(default_factory=list)
     mailbox: list[Message] = field(default_factory=list)
     methods: Json = field(default_factory=dict)
     queries: list[str] = field(default_factory=list)

@@ -1,0 +1,139 @@
+"""Serves an actor's messages and calls. Each is a turn, whose end commits the reply and the state."""
+
+from __future__ import annotations
+
+import copy
+import functools
+from collections.abc import Mapping
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from .._dual import call_user
+from .._json import untagged
+from ..errors import ApiError, UsageError, describe, leaves, print_traceback
+from .actions import Action, Plan
+from .attributes import Attributes
+from .fibers import commit_stash
+from .messages import Message, receive, reply
+from .queries import queries_of
+from .scope import Scope, current, reading_scope
+from .session import Json
+from .state_changes import apply_changes
+
+if TYPE_CHECKING:
+    from .actors import Method
+
+# Journals hold this name.
+_FIBER = "calls"
+
+
+class Turn(NamedTuple):
+    """A turn in progress. `number` counts an actor's turns from 1."""
+
+    number: int
+    message: Message
+
+
+def current_turn() -> Turn:
+    """Return the turn that the calling code runs in. Its message has the subject and the sender."""
+    if turn := reading_scope().turn:
+        return turn
+    raise UsageError("no turn is in progress; call this from a method of a prism.Actor")
+
+
+@Action
+def _begin_turn() -> Plan[Message]:
+    plan = receive._plan()
+    if current().session.has_turns:
+        plan.options["turn"] = True
+    return plan
+
+
+class TurnLoop:
+    """Runs the turns of one actor."""
+
+    def __init__(self, actor: object, methods: Mapping[str, Method[Any, Any]]) -> None:
+        parent = current()
+        self._actor, self._methods = actor, methods
+        self._handler = next((exposed for exposed in methods.values() if exposed.takes_messages), None)
+        self._scope: Scope = parent.child(parent.claim(_FIBER))
+        saved = parent.session.started["stashes"].get(self._scope.path) or {"number": 0, "state": {}}
+        self._scope.stash = saved["number"]
+        self._attributes = Attributes(actor, saved["state"], has_handler=self._handler is not None)
+
+    async def run(self) -> None:
+        """Serve messages until the agent is cancelled."""
+        with self._scope as scope:
+            for name, exposed in self._methods.items():
+                if exposed.read_only:
+                    handler = functools.partial(_read, self._actor, exposed)
+                    queries_of(scope.session).register(name, exposed.signature, handler)
+            while True:
+                await self._turn(await _begin_turn.aio())
+
+    async def _turn(self, message: Message) -> None:
+        exposed = self._methods.get(message.subject or "", self._handler)
+        try:
+            outcome = {"result": await self._call(exposed, message)}
+        except Exception as error:
+            outcome = _failure(error)
+            if exposed and exposed.takes_messages:
+                self._attributes.roll_back()
+        try:
+            await self._end(message, outcome)
+        except (TypeError, ValueError, ApiError) as error:
+            # The state cannot be saved, so the turn must not look like a success.
+            self._attributes.roll_back()
+            await self._end(message, _failure(error))
+
+    async def _call(self, exposed: Method[Any, Any] | None, message: Message) -> Any:
+        """Return the result in the form that the sender decodes."""
+        if exposed is None:
+            raise LookupError(f"no method {message.subject!r}; use one of: {', '.join(self._methods)}")
+        scope, defaults = self._scope, self._scope.step_defaults
+        scope.turn = Turn(scope.stash + 1, message)
+        if exposed.takes_messages and scope.session.replays:
+            # A step that keeps failing ends this turn, instead of holding up the next messages.
+            scope.step_defaults = {**defaults, "on_exhausted": "raise"}
+        try:
+            arguments = exposed.arguments(message.body)
+            result = await call_user(functools.partial(exposed.function, self._actor, **arguments))
+        finally:
+            scope.turn, scope.step_defaults = None, defaults
+        if message.call and message.sender:
+            return exposed.signature.encode("return", result)
+        try:
+            return untagged(result)
+        except (TypeError, ValueError):
+            if message.call:
+                raise
+            return None  # Nobody waits for it.
+
+    async def _end(self, message: Message, outcome: Json) -> None:
+        update = self._attributes.update()
+        if self._scope.session.has_turns:
+            await commit_stash(self._scope, {"changes": update.changes, "turn": outcome})
+        else:
+            # An older cluster takes the reply as a step, and the state only whole.
+            if message.call:
+                await reply.aio(message, outcome.get("result"), error=outcome.get("error", {}).get("message"))
+            state = copy.deepcopy(self._attributes.saved)
+            apply_changes(state, copy.deepcopy(update.changes))
+            await commit_stash(self._scope, {"state": state})
+        self._attributes.commit(update)
+
+
+def _failure(error: Exception) -> Json:
+    print_traceback(error)
+    cause = leaves(error)[0]
+    return {"error": {"message": describe(cause), "kind": type(cause).__name__}}
+
+
+def _read(actor: object, exposed: Method[Any, Any], /, **arguments: Any) -> Any:
+    """Call a read-only method on a copy, because a replay would not repeat its changes."""
+    clone = copy.copy(actor)
+    for name, value in list(vars(clone).items()):
+        if name[0] != "_":
+            with suppress(TypeError):  # In mid-turn, an attribute may hold a client or a lock.
+                vars(clone)[name] = copy.deepcopy(value)
+    return exposed.function(clone, **arguments)

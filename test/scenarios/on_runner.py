@@ -50,6 +50,9 @@ class RunnerAgent:
     def resume(self, decision):
         self._agent.resume(**decision)
 
+    def turns(self):
+        return [{"body": turn.body, "state": turn.state} for turn in self._agent.turns]
+
 
 class Scenarios(unittest.TestCase):
     def play(self, name):

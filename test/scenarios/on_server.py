@@ -123,6 +123,9 @@ class ServerAgent:
     def resume(self, decision):
         self._api("/resume", decision)
 
+    def turns(self):
+        return [{"body": turn["body"], "state": turn["state"]} for turn in reversed(self._api("/turns")["items"])]
+
     def stream(self, step):
         return prismctl("logs", self.name, "--step", step).rstrip("\n")
 

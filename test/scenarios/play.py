@@ -53,5 +53,7 @@ def play(scenario, agent, directory):
     same(counts(), scenario["effects"])
     if "distinct_keys" in scenario:
         same(len({key for _, key in effects()}), scenario["distinct_keys"])
+    if "turns" in scenario:
+        same(agent.turns(), scenario["turns"])
     for step, text in scenario.get("streams", {}).items():
         same(agent.stream(step), text)

@@ -2,6 +2,16 @@
 
 from .errors import Stuck, Unsupported
 from .handles import AgentHandle, OpenApproval, OpenCall, StepInfo
+from .records import TurnInfo
 from .runner import Runner
 
-__all__ = ["AgentHandle", "OpenApproval", "OpenCall", "Runner", "StepInfo", "Stuck", "Unsupported"]
+__all__ = [
+    "AgentHandle",
+    "OpenApproval",
+    "OpenCall",
+    "Runner",
+    "StepInfo",
+    "Stuck",
+    "TurnInfo",
+    "Unsupported",
+]

@@ -37,7 +37,7 @@ class Cluster:
 
     def publish(self, sender: str | None, topic: str, body: Any) -> int:
         check_name("topic", topic)
-        subscribers = [a for a in self.agents.values() if topic in a.topics and not a.is_finished]
+        subscribers = [a for a in self.agents.values() if topic in a.topics and a.takes_mail]
         for agent in subscribers:
             mailbox.post(agent, sender, topic, body)
         return len(subscribers)
@@ -127,7 +127,7 @@ class Cluster:
             for name, timer in agent.timers.items():
                 if timer.due <= self.now:
                     timer.due = self.now + timer.every - (self.now - timer.due) % timer.every
-                    if timer.message not in agent.mailbox:
+                    if timer.message not in agent.mailbox and not agent.is_finished:
                         with suppress(ApiError):
                             timer.message = mailbox.post(agent, None, name, None)
             if agent.cleanup_due is not None and agent.cleanup_due <= self.now:

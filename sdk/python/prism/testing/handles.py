@@ -210,7 +210,8 @@ class AgentHandle:
     def replay(self, code: Code | None = None, *, removed: Iterable[str | Callable[..., Any]] = ()) -> None:
         """Kill the process and start another, which replays the journal. With `code`, this is an upgrade.
 
-        `removed` names the step functions that the new code no longer defines.
+        An upgrade waits for the end of an actor's open turn, unless the program has parked or failed
+        the agent. `removed` names the step functions that the new code no longer defines.
         """
         simulation, agent = self._simulation, self._agent
         with operation(simulation):
@@ -219,14 +220,13 @@ class AgentHandle:
                     f"agent {self.name} is {self.state}; replay it while it waits, or use crash_at"
                 )
             program = simulation.programs[agent]
-            program.removed = {it if isinstance(it, str) else it.__name__ for it in removed}
+            labels = {it if isinstance(it, str) else it.__name__ for it in removed}
             if code:
-                program.entry = entry_of(code)
-                recovery.upgrade(agent)
-            if process := simulation.processes.get(agent):
-                if not process.is_in_step():
-                    program.directory.save()  # As at an idle stop.
-                process.group.kill()
+                program.upgrade = entry_of(code), labels
+                simulation.apply_upgrade(agent)
+            else:
+                program.removed = labels
+                simulation.restart(agent)
 
     def cancel(self) -> None:
         """Cancel the agent and its descendants."""
@@ -240,12 +240,21 @@ class AgentHandle:
         fail: bool = False,
         result: object = _UNSET,
         accept_divergence: bool = False,
+        skip: bool = False,
+        skip_turn: bool = False,
     ) -> None:
-        """Resume a parked or failed agent, with the options of `prismctl agent resume`."""
-        decision = {name: True for name, given in (("retry", retry), ("fail", fail)) if given}
+        """Resume a parked or failed agent, with the options of `prismctl agent resume`.
+
+        `skip` gives `result` to a step that an upgrade added to old turns, instead of running it.
+        `skip_turn` fails an actor's open turn.
+        """
+        flags = {"retry": retry, "fail": fail, "skip": skip, "skip_turn": skip_turn}
+        decision = {name: True for name, given in flags.items() if given}
         if result is not _UNSET:
             decision["result"] = plain(result)
-        if len(decision) > 1:
-            raise UsageError("give only one of `retry`, `fail` and `result`")
+        if len(decision) > 1 and decision.keys() != {"skip", "result"}:
+            raise UsageError("give only one of `retry`, `fail`, `result`, `skip` and `skip_turn`")
+        if accept_divergence and (skip or skip_turn):
+            raise UsageError("`accept_divergence` runs the steps that a skip leaves out; give only one")
         with operation(self._simulation):
             recovery.resume(self._agent, decision, accept_divergence)

@@ -10,10 +10,11 @@ from ..agents.state_changes import apply_changes
 from ..errors import ApiError
 from . import actions, mailbox, turns
 from .errors import Unsupported
-from .records import LOCAL_KINDS, AgentRecord, Message, Step, check_name, failure, millis
+from .records import LOCAL_KINDS, AgentRecord, Message, Step, check_name, failure, millis, shape_of
 
-_STEPS_MAX = 10_000
 _TIMEOUT_GRACE_MS = 2000
+# The results of skipped actions, which the SDKs decode.
+_SKIPPED_RESULTS = {"send": {"id": ""}, "publish": {"delivered": 0}, "reply": {"delivered": False}}
 
 
 def kind_of(request: Json) -> str:
@@ -54,9 +55,9 @@ def begin(agent: AgentRecord, request: Json) -> Step | None:
 def _new_step(agent: AgentRecord, request: Json) -> Step:
     name = request["name"]
     check_name("step name", name)
-    if len(agent.steps) >= _STEPS_MAX:
+    if len(agent.steps) >= agent.steps_max:
         raise ApiError(
-            "journal_full", f"agent {agent.name} has {_STEPS_MAX} steps in its journal; call stash"
+            "journal_full", f"agent {agent.name} has {agent.steps_max} steps in its journal; call stash"
         )
     identity = [agent.name, name, *map(agent.stash_number, ancestors(name))]
     key = hashlib.sha256(repr(identity).encode()).hexdigest()[:26].upper()
@@ -73,6 +74,9 @@ def _attempt(agent: AgentRecord, step: Step, request: Json) -> Step:
     if request.get("patch"):
         is_old = agent.replay and agent.replay.has_older_history(step.name.rpartition("/")[0])
         agent.conclude(step, {"result": not is_old})
+    elif request.get("skip"):
+        result = agent.skipped[shape_of(step.name)]
+        agent.conclude(step, {"result": _SKIPPED_RESULTS.get(step.kind) if result is None else result})
     elif step.kind in LOCAL_KINDS:
         limit = request.get("timeout")
         step.due = None if limit is None else agent.cluster.now + millis(limit) + _TIMEOUT_GRACE_MS
@@ -135,7 +139,7 @@ def _commit_writes(agent: AgentRecord, body: Json) -> None:
             )
     for message in messages:
         check_name("subject", message.get("subject"))
-        if (to := cluster.find(message["to"])).is_finished:
+        if not (to := cluster.find(message["to"])).takes_mail:
             raise ApiError("wrong_state", f"agent {to.name} is {to.phase} and cannot receive messages")
     for write in writes:
         cluster.set_key(write)

@@ -18,7 +18,7 @@ def post(
 ) -> Message:
     """Give a message to the earliest matching `receive`, or else to the mailbox."""
     check_name("subject", subject)
-    if to.is_finished:
+    if to.is_finished if call else not to.takes_mail:
         raise ApiError("wrong_state", f"agent {to.name} is {to.phase} and cannot receive messages")
     message = Message(to.sequence + 1, sender, subject, body, call)
     if len(to.mailbox) >= _MAILBOX_MAX and not _receiver(to, message):

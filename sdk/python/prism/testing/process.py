@@ -17,6 +17,7 @@ from ..agents.scope import Scope
 from ..agents.session import Json, Session
 from ..errors import ApiError, Stopped
 from .records import AgentRecord
+from .replay import Divergence
 from .threads import ThreadGroup
 
 if TYPE_CHECKING:
@@ -31,7 +32,7 @@ class Request:
     body: Json
     notify: Callable[[], object]
     response: tuple[int, bytes] | None = None
-    divergence: str | None = None
+    divergence: Divergence | None = None
 
     def answer(self, reply: Json | ApiError) -> None:
         if isinstance(reply, ApiError):

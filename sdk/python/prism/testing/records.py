@@ -18,6 +18,7 @@ if TYPE_CHECKING:
 Rank = tuple[int, int]
 LOCAL_KINDS = ("local", "command")
 _NAME_BYTES_MAX = 256
+_STEPS_MAX = 10_000
 
 
 def millis(duration: str | float) -> int:
@@ -39,6 +40,11 @@ def check_name(noun: str, name: str | None) -> None:
 def label_of(name: str) -> str:
     """Return the last segment of a step's name without `:DIGEST`, `@STASH` and `#REPEAT`."""
     return re.sub(r"(:[0-9a-f]{8,})?(@\d+)?(#\d+)?$", "", name.rpartition("/")[2])
+
+
+def shape_of(name: str) -> str:
+    """Return the labels of all segments of a step's name."""
+    return "/".join(map(label_of, name.split("/")))
 
 
 def failure(code: str, message: str) -> Json:
@@ -184,7 +190,12 @@ class AgentRecord:
     # Whether the process must be replaced.
     must_restart: bool = False
     replay: Replay | None = None
+    # The step that an upgrade added to an old turn, if it parked the agent.
+    added_step: str | None = None
+    # The results of the added steps that an operator has skipped, by their shapes.
+    skipped: Json = field(default_factory=dict)
     steps: dict[str, Step] = field(default_factory=dict)
+    steps_max: int = _STEPS_MAX
     # The steps that are unfinished or may become so again, and some that have finished.
     active: dict[Step, None] = field(default_factory=dict)
     stashes: dict[str, Json] = field(default_factory=dict)
@@ -203,6 +214,14 @@ class AgentRecord:
     @property
     def is_finished(self) -> bool:
         return self.phase in FINISHED
+
+    @property
+    def is_resumable(self) -> bool:
+        return self.phase == "PARKED" or (self.phase == "FAILED" and not self.abandoned)
+
+    @property
+    def takes_mail(self) -> bool:
+        return self.is_resumable or not self.is_finished
 
     @property
     def is_ending(self) -> bool:

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from ..agents.session import Json
 from ..errors import ApiError
-from . import journal, mailbox
-from .records import AgentRecord, Step, failure
+from . import journal, mailbox, turns
+from .records import AgentRecord, Step, failure, shape_of
 from .replay import Replay
 
 _FAILED_STARTS_MAX = 5
+_EXTRA_STEPS = 1000
 
 
 def open_run(agent: AgentRecord) -> None:
@@ -45,15 +46,49 @@ def fail(agent: AgentRecord, message: str, name: str | None) -> None:
 def upgrade(agent: AgentRecord) -> None:
     """Note that the program has changed."""
     agent.epoch, agent.failed_starts = agent.epoch + 1, 0
+    agent.added_step, agent.skipped = None, {}
     for step in agent.steps.values():
         if step.blocked == "input_changed":
             step.blocked = None
 
 
 def resume(agent: AgentRecord, decision: Json | None, accept_divergence: bool) -> None:
-    """Activate an agent. `decision` has `retry`, `fail` or `result`."""
-    if agent.phase not in ("PARKED", "FAILED") or agent.abandoned:
+    """Activate an agent. `decision` has `retry`, `fail`, `skip_turn`, `skip` or `result`."""
+    if not agent.is_resumable:
         raise ApiError("wrong_state", f"agent {agent.name} is neither parked nor failed")
+    is_full = len(agent.steps) >= agent.steps_max
+    if decision and "skip" in decision:
+        _skip_added_step(agent, decision.get("result"))
+    elif decision and "skip_turn" in decision:
+        _skip_turn(agent)
+    else:
+        _decide(agent, decision, accept_divergence)
+    if is_full:
+        agent.steps_max += _EXTRA_STEPS
+    agent.phase, agent.reason, agent.error, agent.failed_starts = "ACTIVE", None, None, 0
+    agent.added_step = None
+
+
+def _skip_added_step(agent: AgentRecord, result: object) -> None:
+    if not agent.added_step:
+        raise ApiError("wrong_state", f"agent {agent.name} is not parked for a step that an upgrade added")
+    agent.skipped[shape_of(agent.added_step)] = result
+
+
+def _skip_turn(agent: AgentRecord) -> None:
+    if not turns.open_message(agent):
+        raise ApiError("wrong_state", f"agent {agent.name} has no turn in progress")
+    fiber = (agent.turn_receive or "").rpartition("/")[0]
+    for step in [step for step in agent.steps.values() if step.name.startswith(f"{fiber}/")]:
+        step.blocked, step.undelivered = None, False
+        if not step.is_final:
+            journal.withdraw(agent, step)
+    outcome = {"error": {"message": "an operator skipped this turn"}}
+    number = agent.stash_number(fiber) + 1
+    journal.stash(agent, {"fiber": fiber, "number": number, "changes": [], "turn": outcome})
+
+
+def _decide(agent: AgentRecord, decision: Json | None, accept_divergence: bool) -> None:
     if accept_divergence and agent.reason != "diverged":
         raise ApiError("wrong_state", f"agent {agent.name} has no divergence to accept")
     blocked = [step for step in agent.steps.values() if step.blocked]
@@ -69,7 +104,6 @@ def resume(agent: AgentRecord, decision: Json | None, accept_divergence: bool) -
             if step.kind == "receive" and (step.state == "WAITING" or step.undelivered):
                 mailbox.give_back(agent, [mailbox.set_aside(step, (step.lost_to[0], step.lost_to[1] + 1))])
         agent.epoch += 1
-    agent.phase, agent.reason, agent.error, agent.failed_starts = "ACTIVE", None, None, 0
 
 
 def _resolve(agent: AgentRecord, step: Step, decision: Json) -> None:

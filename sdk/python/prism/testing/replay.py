@@ -8,7 +8,14 @@ from typing import NamedTuple
 from ..agents.history import ancestors
 from ..agents.session import Json
 from .journal import kind_of
-from .records import AgentRecord, Step, label_of
+from .records import AgentRecord, Step, label_of, shape_of
+
+
+class Divergence(NamedTuple):
+    """Why a call is held. `added_step` is set if it only adds a step to an old turn."""
+
+    message: str
+    added_step: str | None = None
 
 
 class _Expected(NamedTuple):
@@ -22,10 +29,6 @@ class _Expected(NamedTuple):
 
 def _fiber(name: str) -> str:
     return name.rpartition("/")[0]
-
-
-def _shape(name: str) -> str:
-    return "/".join(map(label_of, name.split("/")))
 
 
 def _is_expected(agent: AgentRecord, step: Step) -> bool:
@@ -51,6 +54,7 @@ class Replay:
         self._cursors: dict[str, int] = {}
         # New steps that ran where an older one was next, by the shapes of both.
         self._insertions: dict[tuple[str, str], tuple[str, _Expected]] = {}
+        self._has_received = False
         # Whether the run went idle, and so replays no further steps.
         self.idled = False
 
@@ -79,16 +83,22 @@ class Replay:
                     self._note_insertion(name)
                 else:
                     self._cursors[_fiber(name)] = max(found.position, self._cursors.get(_fiber(name), 0))
+                self._has_received |= found.step.kind == "receive"
                 del self._unvisited[name]
 
     def _below(self, fiber: str | None) -> list[str]:
         return [name for name in self._unvisited if fiber and name.startswith(f"{fiber}/")]
 
-    def check(self, call: str, body: Json) -> str | None:
+    def check(self, call: str, body: Json) -> Divergence | None:
         """Note a call. If it conflicts with a step that is not replayed yet, describe the divergence."""
         found, action = None, ""
         if call == "step":
+            self.visit([body["name"]])
+            if self._is_exempt(body):
+                return None
             found, action = self._check_step(body), f'requested the new step "{body["name"]}"'
+            if not found and self._is_in_old_turn(body):
+                return self._check_addition(body)
         elif call == "wait":
             self.visit(body["steps"])
         elif call == "cancel_steps":
@@ -107,7 +117,23 @@ class Replay:
             found, action = self._first(lambda it: it.strict), "tried to complete"
         if not found or self._agent.is_ending:
             return None
-        return f'the replay diverged: the program {action} instead of replaying step "{found.step.name}"'
+        return Divergence(
+            f'the replay diverged: the program {action} instead of replaying step "{found.step.name}"'
+        )
+
+    def _is_in_old_turn(self, request: Json) -> bool:
+        """Return whether a new step comes between two recorded receives."""
+        if not self._has_received or request.get("skippable") or request.get("cleanup"):
+            return False
+        return not self._agent.is_ending and bool(self._first(lambda it: it.step.kind == "receive"))
+
+    def _check_addition(self, request: Json) -> Divergence | None:
+        name = request["name"]
+        if shape_of(name) in self._agent.skipped:
+            request["skip"] = True
+            return None
+        advice = "resume with skip or accept_divergence"
+        return Divergence(f'the upgrade adds step "{name}" to a turn that has finished; {advice}', name)
 
     def _was_read_before(self, name: str, later: Step) -> bool:
         step = self._agent.steps.get(name)
@@ -115,21 +141,17 @@ class Replay:
             return False
         return (step.sequence or 0) <= later.begun_after
 
+    def _is_exempt(self, request: Json) -> bool:
+        """Return whether a step is not new, has no effect, or is free to leave the recorded path."""
+        agent, name = self._agent, request["name"]
+        if not self._unvisited or name in agent.steps or request.get("patch"):
+            return True
+        if (request.get("skippable") and "sleep" in request) or agent.is_below_withdrawn(name):
+            return True
+        return any(step.state == "RUNNING" for step in agent.enclosing_steps(name))
+
     def _check_step(self, request: Json) -> _Expected | None:
-        agent, name, skippable = self._agent, request["name"], request.get("skippable")
-        self.visit([name])
-        if (
-            not self._unvisited
-            or name in agent.steps
-            or request.get("patch")
-            or (skippable and "sleep" in request)
-        ):
-            return None
-        if any(step.state == "RUNNING" for step in agent.enclosing_steps(name)) or agent.is_below_withdrawn(
-            name
-        ):
-            return None
-        found = self._conflict(request)
+        name, skippable, found = request["name"], request.get("skippable"), self._conflict(request)
         if not (found or skippable or request.get("cleanup")) and not (found := self._replaced(name)):
             self._note_insertion(name)
         return found
@@ -137,13 +159,13 @@ class Replay:
     def _conflict(self, request: Json) -> _Expected | None:
         """Find a recorded step whose effect the new step might repeat or replace."""
         name, kind = request["name"], kind_of(request)
-        shape, label, given = _shape(name), label_of(name), (request.get("input"), request.get(kind))
+        shape, label, given = shape_of(name), label_of(name), (request.get("input"), request.get(kind))
         defined = set(map(label_of, request.get("defined", ())))
         in_history = self._ahead() or self._fiber_ends.get(_fiber(name)) in self._unvisited
 
         def conflicts(expected: _Expected) -> object:
             old = expected.step
-            if expected.strict or _shape(old.name) == shape:
+            if expected.strict or shape_of(old.name) == shape:
                 return True
             if old.kind == "receive":
                 return kind == "receive" and self._ahead()
@@ -164,14 +186,14 @@ class Replay:
 
     def _note_insertion(self, name: str) -> None:
         if older := self._next_older(name):
-            earlier = self._insertions.get(key := (_shape(name), _shape(older.step.name)))
+            earlier = self._insertions.get(key := (shape_of(name), shape_of(older.step.name)))
             if not earlier or earlier[1].step.name not in self._unvisited:
                 self._insertions[key] = name, older
 
     def _replaced(self, name: str) -> _Expected | None:
         """Return the step that a similar new step has replaced earlier in the replay."""
         older = self._next_older(name)
-        if not older or not (earlier := self._insertions.get((_shape(name), _shape(older.step.name)))):
+        if not older or not (earlier := self._insertions.get((shape_of(name), shape_of(older.step.name)))):
             return None
         inserted, skipped = self._agent.steps.get(earlier[0]), earlier[1]
         if (

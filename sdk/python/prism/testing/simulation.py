@@ -12,7 +12,7 @@ from pathlib import Path
 from ..agents.program import ENTRIES, Entry
 from ..agents.session import Json
 from ..errors import ApiError, UsageError, describe
-from . import api, recovery
+from . import api, recovery, turns
 from .cluster import Cluster
 from .errors import Stuck, Unsupported
 from .files import Directory
@@ -32,6 +32,8 @@ class Program:
     environ: dict[str, str]
     # The labels of step functions that count as deleted.
     removed: set[str] = field(default_factory=set)
+    # The next `entry` and `removed`, until the open turn ends.
+    upgrade: tuple[Entry, set[str]] | None = None
 
 
 class Simulation:
@@ -53,6 +55,23 @@ class Simulation:
         directory = Directory(Path(self._root.name, str(len(self.programs))))
         own = {"PRISM_AGENT": agent.name, "PRISM_AGENT_DIR": str(directory.path)}
         self.programs[agent] = Program(entry, directory, {**environ, **own})
+
+    def restart(self, agent: AgentRecord) -> None:
+        """Kill an agent's process, so that another starts."""
+        if process := self.processes.get(agent):
+            if not (process.is_in_step() or process.group.killed):
+                self.programs[agent].directory.save()  # As at an idle stop.
+            process.group.kill()
+
+    def apply_upgrade(self, agent: AgentRecord) -> bool:
+        """Replace the program, unless no upgrade waits or a turn delays it."""
+        program = self.programs[agent]
+        if not program.upgrade or turns.delays_upgrade(agent):
+            return False
+        (program.entry, program.removed), program.upgrade = program.upgrade, None
+        recovery.upgrade(agent)
+        self.restart(agent)
+        return True
 
     def submit(self, process: Process, request: Request) -> None:
         with self.lock:
@@ -101,6 +120,8 @@ class Simulation:
             return None
         if reply is not None and call in _SAVING_CALLS and not agent.writer():
             program.directory.save()
+        if reply is not None and call == "stash" and self.apply_upgrade(agent):
+            return None
         is_new = reply and "sequence" in reply and reply["name"] not in process.session.history.sequences
         return None if reply and is_new and self._crash(process, reply["name"], "after") else reply
 
@@ -169,6 +190,8 @@ class Simulation:
     def _start_processes(self) -> bool:
         starting = [it for it in self.cluster.agents.values() if it.needs_run and it not in self.processes]
         with self.lock:
+            for agent in self.programs.keys() - self.processes.keys():
+                self.apply_upgrade(agent)
             for agent in starting:
                 if agent.parent and agent not in self.programs:
                     self._add_child(agent, self.programs[agent.parent])
@@ -209,7 +232,8 @@ class Simulation:
                 process.group.pass_time()
                 return True
             if held := next(filter(None, (request.divergence for request in process.requests)), None):
-                agent.park("diverged", held)
+                agent.park("diverged", held.message)
+                agent.added_step = held.added_step
                 return True
             if agent.replay and not agent.replay.has_ended() and any(map(agent.is_query, agent.mailbox)):
                 agent.replay.idled = True

@@ -13,6 +13,11 @@ def open_message(agent: AgentRecord) -> Message | None:
     return step.message if step and not step.undelivered else None
 
 
+def delays_upgrade(agent: AgentRecord) -> bool:
+    """Return whether the current program must finish a turn. A program that is at fault may never."""
+    return bool(open_message(agent)) and (not agent.is_resumable or agent.reason == "unknown_outcome")
+
+
 def end(agent: AgentRecord, outcome: Json) -> None:
     """Record the turn in progress and answer its call. The caller then stashes."""
     if not (message := open_message(agent)):

@@ -19,13 +19,15 @@ _EXPORTS = {
     "agents.subagents": "Budget Child cancel join spawn",
     "agents.turns": "Turn current_turn",
     "agents.work": "Approval CommandResult approval command run_job run_sweep sleep sleep_until",
+    "compute.agents": "Delivery RemoteAgent",
     "compute.client": "Client",
     "compute.executor": "Executor",
+    "compute.feed": "Feed FeedEvent",
     "compute.jobs": "Beam Job Sweep Task",
     "compute.process": "CompletedProcess Process",
     "compute.sandbox": "FileInfo Sandbox",
     "errors": "ApiError Cancelled PermanentError PrismError StepFailed StepTimeout Stopped UsageError "
-    "StepCancelled WorkFailed",
+    "AgentBlocked StepCancelled TurnFailed WorkFailed",
 }
 
 if TYPE_CHECKING:
@@ -81,12 +83,15 @@ if TYPE_CHECKING:
         sleep as sleep,
         sleep_until as sleep_until,
     )
+    from .compute.agents import Delivery as Delivery, RemoteAgent as RemoteAgent
     from .compute.client import Client as Client
     from .compute.executor import Executor as Executor
+    from .compute.feed import Feed as Feed, FeedEvent as FeedEvent
     from .compute.jobs import Beam as Beam, Job as Job, Sweep as Sweep, Task as Task
     from .compute.process import CompletedProcess as CompletedProcess, Process as Process
     from .compute.sandbox import FileInfo as FileInfo, Sandbox as Sandbox
     from .errors import (
+        AgentBlocked as AgentBlocked,
         ApiError as ApiError,
         Cancelled as Cancelled,
         PermanentError as PermanentError,
@@ -95,6 +100,7 @@ if TYPE_CHECKING:
         StepFailed as StepFailed,
         StepTimeout as StepTimeout,
         Stopped as Stopped,
+        TurnFailed as TurnFailed,
         UsageError as UsageError,
         WorkFailed as WorkFailed,
     )

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import http.client
 import os
+import socket
 import ssl
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from typing import TypeVar
 from urllib.parse import urlsplit
 
@@ -16,6 +18,26 @@ T = TypeVar("T")
 
 _TIMEOUT_SECONDS = 90  # The server ends a long poll after 30 seconds.
 _IDLE_MAX = 16
+_PIECE_BYTES = 1 << 16
+
+
+class OpenResponse:
+    """A response that arrives in pieces, on a connection of its own."""
+
+    def __init__(self, response: http.client.HTTPResponse, wire: socket.socket) -> None:
+        self.status, self._response, self._wire = response.status, response, wire
+
+    def read(self) -> bytes:
+        """Wait for the next piece. Return nothing once the response has ended or broken."""
+        with suppress(OSError, ValueError, http.client.HTTPException):
+            return self._response.read1(_PIECE_BYTES)
+        return b""
+
+    def close(self) -> None:
+        """Drop the connection. This also ends a `read` in another thread."""
+        with suppress(OSError):
+            socket.socket.shutdown(self._wire, socket.SHUT_RDWR)
+        self._wire.close()
 
 
 class GatewayTransport:
@@ -60,11 +82,34 @@ class GatewayTransport:
     ) -> T:
         """Send a request and return the value that `read` takes from the response."""
         connection = self._connection()
-        try:
+        with self._closed_on_error(connection):
             connection.request(method, self._url.path.rstrip("/") + path, body, self._headers | headers)
             response = connection.getresponse()
             self._reached = True
             value = read(response)
+        if response.isclosed() and len(self._idle) < _IDLE_MAX:
+            self._idle.append(connection)
+        else:
+            connection.close()
+        return value
+
+    def open(
+        self, path: str, headers: dict[str, str], check: Callable[[http.client.HTTPResponse], object]
+    ) -> OpenResponse:
+        """Send a GET request, and return as soon as `check` has accepted the response's head."""
+        connection = self._connection()
+        with self._closed_on_error(connection):
+            connection.request("GET", self._url.path.rstrip("/") + path, None, self._headers | headers)
+            wire = connection.sock
+            response = connection.getresponse()
+            self._reached = True
+            check(response)
+        return OpenResponse(response, wire)
+
+    @contextmanager
+    def _closed_on_error(self, connection: http.client.HTTPConnection) -> Iterator[None]:
+        try:
+            yield
         except (OSError, http.client.HTTPException) as error:
             connection.close()
             if isinstance(error, ssl.SSLCertVerificationError):
@@ -76,8 +121,3 @@ class GatewayTransport:
         except BaseException:
             connection.close()
             raise
-        if response.isclosed() and len(self._idle) < _IDLE_MAX:
-            self._idle.append(connection)
-        else:
-            connection.close()
-        return value

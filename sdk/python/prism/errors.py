@@ -5,6 +5,10 @@ from __future__ import annotations
 import os
 import sys
 
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from .compute.agents import Delivery
+
 
 class PrismError(Exception):
     """Base class of the errors that a program may handle."""
@@ -15,11 +19,16 @@ class UsageError(PrismError):
 
 
 class ApiError(PrismError):
-    """Prism refused a request. `reason` is machine-readable, such as `mailbox_full`."""
+    """Prism refused a request. `reason` is machine-readable, such as `mailbox_full`.
 
-    def __init__(self, reason: str, message: str, status: int | None = None) -> None:
+    `cause` is more specific, if there is one.
+    """
+
+    def __init__(
+        self, reason: str, message: str, status: int | None = None, cause: str | None = None
+    ) -> None:
         super().__init__(reason, message)
-        self.reason, self.message, self.status = reason, message, status
+        self.reason, self.message, self.status, self.cause = reason, message, status, cause
 
     def __str__(self) -> str:
         return f"{self.message} ({self.reason})"
@@ -34,6 +43,35 @@ class WorkFailed(PrismError):
 
     def __str__(self) -> str:
         return f"{self.message} ({self.reason})"
+
+
+class AgentBlocked(PrismError):
+    """An agent needs an operator. The message or call stays queued, so do not send it again.
+
+    `state` is `PARKED`, `PAUSED` or `FAILED`. To keep waiting, use `delivery.result(wait_if_blocked=True)`.
+    """
+
+    def __init__(self, delivery: Delivery, state: str, reason: str | None, message: str | None) -> None:
+        super().__init__(delivery, state, reason, message)
+        self.delivery, self.state, self.reason, self.message = delivery, state, reason, message
+
+    def __str__(self) -> str:
+        cause = ": ".join(filter(None, (self.reason, self.message)))
+        return (
+            f"agent {self.delivery.agent} is {self.state.lower()}{f' ({cause})' if cause else ''}; "
+            f"{self.delivery} stays queued until `prismctl agent resume {self.delivery.agent}`"
+        )
+
+
+class TurnFailed(PrismError):
+    """An agent did not serve a message or call. `type` names the exception that it raised, if any."""
+
+    def __init__(self, agent: str, code: str, message: str, type: str | None = None) -> None:
+        super().__init__(agent, code, message)
+        self.agent, self.code, self.message, self.type = agent, code, message, type
+
+    def __str__(self) -> str:
+        return f"agent {self.agent}: {self.message} ({self.code})"
 
 
 class StepFailed(PrismError):

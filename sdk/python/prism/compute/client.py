@@ -10,20 +10,23 @@ import time
 import uuid
 from collections.abc import Callable, Iterator
 from http.client import HTTPResponse
-from typing import Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 from urllib.parse import urlencode, urlsplit
 
 from .._dual import in_thread, pause
-from .._gateway import GatewayTransport
+from .._gateway import GatewayTransport, OpenResponse
 from .._json import dumps
 from ..errors import ApiError, UsageError
 from .contexts import load_context
+
+if TYPE_CHECKING:
+    from .agents import RemoteAgent
 
 T = TypeVar("T")
 
 BODY_MAX = 1 << 20  # The limit for command input and channel writes.
 _RETRY_DELAYS = (0, 0.1, 0.5, 1, 2, 4, 8, 15, 15, 15)
-_POLL_SECONDS = 30
+POLL_SECONDS = 30
 
 
 class _RetryableError(ApiError):
@@ -56,6 +59,12 @@ class Client:
         if url.scheme == "http" and not _is_loopback(url.hostname) and variable("PRISM_CLEAR_TEXT") != "1":
             raise UsageError(f"{saved['api']} is not encrypted; use https, or set PRISM_CLEAR_TEXT=1")
 
+    def agent(self, name: str) -> RemoteAgent:
+        """Return a handle for an agent. The first message or call to a new `TYPE/KEY` creates it."""
+        from .agents import RemoteAgent
+
+        return RemoteAgent(name, self)
+
     async def call(self, method: str, route: str, body: Any = None, /, **query: Any) -> Any:
         """Send JSON or bytes to a route under `/api/v1`, and return the decoded response."""
         return json.loads(await self.stream(method, route, body, HTTPResponse.read, **query) or b"null")
@@ -65,21 +74,42 @@ class Client:
         return await self.stream("GET", route, None, HTTPResponse.read, **query)
 
     async def stream(
-        self, method: str, route: str, body: Any, read: Callable[[HTTPResponse], T], /, **query: Any
+        self,
+        method: str,
+        route: str,
+        body: Any,
+        read: Callable[[HTTPResponse], T],
+        /,
+        **query: Any,
     ) -> T:
-        """Send a request and pass the response to `read`. A retry calls `read` again."""
-        query = {"namespace": self.namespace, **query}
-        pairs = {k: json.dumps(v) if isinstance(v, bool) else v for k, v in query.items() if v is not None}
-        path = f"/api/v1/{route}?{urlencode(pairs)}"
-        headers = {} if method == "GET" else {"Idempotency-Key": uuid.uuid4().hex}
+        """Send a request and pass the response to `read`. A retry calls `read` again.
+
+        The option `idempotency_key` replaces the random key that all attempts share.
+        """
+        key = query.pop("idempotency_key", None) or uuid.uuid4().hex
+        path, headers = self._path(route, query), {} if method == "GET" else {"Idempotency-Key": key}
         if isinstance(body, bytes):
             headers["Content-Type"] = "application/octet-stream"
         elif body is not None:
             body = dumps(body)
+        return await self._with_retries(
+            lambda: self._transport.exchange(method, path, body, headers, lambda r: read(_checked(r)))
+        )
 
+    async def open(self, route: str, headers: dict[str, str], /, **query: Any) -> OpenResponse:
+        """Start a GET request whose body the caller reads in pieces."""
+        path = self._path(route, query)
+        return await self._with_retries(lambda: self._transport.open(path, headers, _checked))
+
+    def _path(self, route: str, query: dict[str, Any]) -> str:
+        query = {"namespace": self.namespace, **query}
+        pairs = {k: json.dumps(v) if isinstance(v, bool) else v for k, v in query.items() if v is not None}
+        return f"/api/v1/{route}?{urlencode(pairs)}"
+
+    async def _with_retries(self, request: Callable[[], T]) -> T:
         def attempt() -> T:
             try:
-                return self._transport.exchange(method, path, body, headers, lambda r: read(_checked(r)))
+                return request()
             except ConnectionError as error:
                 raise _RetryableError("unreachable", f"lost {self._transport.address}: {error}") from None
 
@@ -93,14 +123,14 @@ class Client:
                     delays = iter(_RETRY_DELAYS)  # A stream worked for longer than any timeout.
                 delay = next(delays, None)
                 if delay is None:
-                    raise ApiError(error.reason, error.message, error.status) from None
+                    raise ApiError(error.reason, error.message, error.status, error.cause) from None
             await pause(delay)
 
     async def wait(self, route: str, done: Callable[[Any], bool], timeout: float | None) -> Any:
         """Long-poll a resource until `done` accepts it. Raises `TimeoutError`."""
         deadline = time.monotonic() + (float("inf") if timeout is None else timeout)
         while True:
-            seconds = max(0.001, min(_POLL_SECONDS, deadline - time.monotonic()))
+            seconds = max(0.001, min(POLL_SECONDS, deadline - time.monotonic()))
             view = await self.call("GET", route, wait=f"{round(seconds * 1000)}ms")
             if done(view):
                 return view
@@ -127,13 +157,15 @@ def _checked(response: HTTPResponse) -> HTTPResponse:
     if response.status < 300:
         return response
     text = response.read(BODY_MAX)
+    cause = None
     try:
         error = json.loads(text)
+        cause = error.get("cause")
         reason, message, retry = error.get("reason") or error["code"], error["message"], error["retryable"]
     except (ValueError, KeyError, AttributeError):
         reason, message, retry = f"http_{response.status}", text[:200].decode(errors="replace"), True
     kind = _RetryableError if retry and response.status in (429, 502, 503, 504) else ApiError
-    raise kind(reason, message, response.status)
+    raise kind(reason, message, response.status, cause)
 
 
 def _is_loopback(host: str | None) -> bool:

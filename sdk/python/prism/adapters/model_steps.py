@@ -23,6 +23,7 @@ async def run_model_step(
     request: Json,
     function: Callable[[], Awaitable[Any]],
     retries: Callable[[Exception], bool] = lambda _: True,
+    arguments: Json | None = None,
 ) -> Any:
     """Like `run_step`. `retries` can rule out errors that are not a provider's refusal.
 
@@ -46,7 +47,7 @@ async def run_model_step(
             raise
 
     try:
-        return await run_step(scope, request, attempt, can_retry)
+        return await run_step(scope, request, attempt, can_retry, None, arguments, shared=True)
     except StepFailed as failed:
         stored = details.read() if type(failed) is StepFailed else None
         if error := stored and _load(stored, failed):
@@ -56,11 +57,12 @@ async def run_model_step(
 
 def _dump(error: BaseException) -> Json:
     fields = {name: value for name, value in vars(error).items() if _is_json(value)}
+    # Other attributes, such as the HTTP response, become the class's default or `None`.
+    public = [name for name in vars(error) if name[0] != "_" and not hasattr(type(error), name)]
     return {
         "classes": [_class_key(kind) for kind in type(error).__mro__ if kind not in Exception.__mro__],
         "text": str(error)[:_FIELD_BYTES_MAX].encode(errors="replace").decode(),
-        # A replay must not find an attribute missing, such as the HTTP response.
-        "fields": {**dict.fromkeys(name for name in vars(error) if name[0] != "_"), **fields},
+        "fields": {**dict.fromkeys(public), **fields},
         "members": [_dump(member) for member in getattr(error, "exceptions", ())],
     }
 
@@ -81,7 +83,8 @@ def _load(stored: Json, failed: StepFailed) -> Exception | None:
 def _loaded_classes() -> dict[str, type]:
     classes: list[type] = [Exception]
     for kind in classes:
-        classes += [it for it in type.__subclasses__(kind) if it is not StepFailed]
+        if kind is not StepFailed:
+            classes += type.__subclasses__(kind)
     return {_class_key(kind): kind for kind in classes}
 
 

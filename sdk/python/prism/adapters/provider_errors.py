@@ -27,6 +27,7 @@ _OUTAGE_TYPES = {
     *("ModelRateLimitError", "ModelServerError", "ModelUnavailableError"),
 }
 _CAUSES_MAX = 16
+_DELAY_SECONDS_MAX = 86400
 
 
 def tool_step_policy(*policies: StepPolicy | None) -> StepPolicy:
@@ -50,13 +51,13 @@ def is_permanent(error: BaseException) -> bool:
 
 
 def retry_after(error: BaseException) -> float | None:
-    """Return the seconds that the provider asked the client to wait."""
+    """Return the seconds that the provider asked the client to wait, up to a day."""
     for cause in _causes(error):
         # With fallback models, the first one that recovers is enough.
         delays = [retry_after(member) for member in _members(cause) if not is_permanent(member)]
         delay = min(each or 0 for each in delays) if any(delays) else _requested_delay(cause)
         if delay is not None and math.isfinite(delay):
-            return max(delay, 0)
+            return min(max(delay, 0), _DELAY_SECONDS_MAX)
     return None
 
 

@@ -21,12 +21,12 @@ install_version() {
         touch "$1/installed"
 }
 
-# test_version ENVIRONMENT PATTERN
+# test_version ENVIRONMENT PATTERNS
 test_version() (
     [ -e "$1/installed" ] || { echo "$1 is missing; run: $0 install $directory"; exit 1; }
     cd "$here/../../sdk/python/tests"
-    # shellcheck disable=SC2086  # The pattern names several files.
-    PYTHONPATH=.. timeout 900 "$1/bin/python" -B -m unittest --buffer $2
+    # shellcheck disable=SC2086  # The shell splits and expands the patterns.
+    PYTHONPATH=.. timeout 900 "$1/bin/python" -B -m unittest --buffer ${2//,/ }
 )
 
 lines=$(grep -v -e '^#' -e '^$' "$here/versions.txt" | grep -F -- "$filter") ||

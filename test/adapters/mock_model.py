@@ -1,4 +1,4 @@
-"""A scripted server for OpenAI's Chat Completions API, on loopback."""
+"""A scripted server for OpenAI's Chat Completions and Responses APIs, on loopback."""
 
 from __future__ import annotations
 
@@ -7,6 +7,8 @@ import threading
 from collections.abc import Callable
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any, NamedTuple
+
+import mock_responses
 
 Json = dict[str, Any]
 _USAGE = {"prompt_tokens": 7, "completion_tokens": 3, "total_tokens": 10}
@@ -59,6 +61,8 @@ class _Handler(BaseHTTPRequestHandler):
         if status := response.get("status"):
             error = {"message": "scripted", "type": response.get("code"), "code": response.get("code")}
             self._send(status, json.dumps({"error": error}), response.get("headers", {}))
+        elif self.path.endswith("/responses"):
+            self._send(200, *mock_responses.render(number, response, json.loads(body).get("stream")))
         elif json.loads(body).get("stream"):
             events = [*map(json.dumps, _chunks(_completion(number, response))), "[DONE]"]
             text = "".join(f"data: {event}\n\n" for event in events)

@@ -38,12 +38,12 @@ class FailureDetails:
         """Return the value after the step has failed, or `None` if its last attempt recorded nothing."""
         if self._executed or self._step not in self._session.history.sequences:
             return self._value
-        name = f"{self._step}/{_name(self._peek(self._step)['attempt'])}"
-        return self._peek(name).get("result") if name in self._session.history.sequences else None
+        name = f"{self._step}/{_name(self._fetch(self._step)['attempt'])}"
+        return self._fetch(name).get("result") if name in self._session.history.sequences else None
 
-    def _peek(self, name: str) -> dict[str, Any]:
+    def _fetch(self, name: str) -> dict[str, Any]:
         # Blocking keeps other tasks from overtaking this one, which they did not in the first run.
-        return block(self._session.send("wait", {"steps": [name], "peek": True, "timeout": 0}))
+        return block(self._session.send("wait", {"steps": [name]}))
 
 
 def _name(attempt: int) -> str:

@@ -73,7 +73,8 @@ def _load(stored: Json, failed: StepFailed) -> Exception | None:
     members = [_load(member, failed) or failed for member in stored["members"]]
     for base in filter(None, map(classes.get, stored["classes"])):
         with suppress(TypeError):  # The class is final, or `__new__` needs other arguments.
-            kind: Any = type(base.__name__, (base, StepFailed), {"__str__": lambda _: text})
+            namespace = {"__str__": lambda _: text, "__module__": base.__module__}
+            kind: Any = type(base.__name__, (base, StepFailed), namespace)
             error: Exception = kind.__new__(kind, text, *([members] if members else []))
             vars(error).update({**vars(failed), **stored["fields"]})
             return error

@@ -22,6 +22,8 @@ def serve(agent: AgentRecord, call: str, body: Json) -> Json | None:
         return step.view() if step and (step.has_outcome or runs_here or not body.get("wait", True)) else None
     if call == "wait":
         step = journal.wait(agent, body)
+        if step and body.get("peek"):
+            return {field: value for field, value in step.view().items() if field != "result"}
         return step.view() if step else None
     if call == "finish":
         return journal.finish(agent, body).view()

@@ -64,7 +64,7 @@ class AgentBlocked(PrismError):
 
 
 class TurnFailed(PrismError):
-    """An agent did not serve a message or call. `type` names the exception that it raised, if any."""
+    """A message or call got no result. `type` names the exception that the agent raised, if any."""
 
     def __init__(self, agent: str, code: str, message: str, type: str | None = None) -> None:
         super().__init__(agent, code, message)

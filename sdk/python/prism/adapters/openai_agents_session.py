@@ -10,7 +10,10 @@ from ..errors import UsageError
 
 
 class ActorSession(SessionABC):
-    """Keeps a conversation in a list attribute of `actor`, which each turn saves or rolls back."""
+    """Keeps a conversation in a list attribute of `actor`, which each turn saves or rolls back.
+
+    The attribute needs no hint. With `list[TResponseInputItem]`, each wake would check all items.
+    """
 
     def __init__(
         self, actor: object, attribute: str = "history", *, session_settings: SessionSettings | None = None

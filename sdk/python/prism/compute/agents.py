@@ -61,7 +61,7 @@ class RemoteAgent:
         """Call a method and return its result. Raises `TurnFailed` or `AgentBlocked`.
 
         `timeout` is the time that the agent has to reply, by default one hour. After it, the call fails
-        with the code `timeout`.
+        with the code `timeout`, but the agent may still serve it.
         """
         call = {"method": method, "body": body, **({} if timeout is None else {"timeout": span(timeout)})}
         view = await self._call_view(

@@ -184,3 +184,11 @@ blocking() {
     submit_python blocking none blocking.py --detach; soon has blocking state WAITING
     agent send blocking go --subject first; completes blocking
 }
+
+backend() {
+    submit_python unpack none '-c, pass'
+    local sdk; sdk=$(find s1/data -path '*/prism/py.typed' -printf %h/.. -quit)
+    sed 's/unpack/shop/; s/-c, pass/shop.py/' unpack.yaml > shop.yaml; agent deploy shop.yaml
+    PYTHONPATH=$sdk PRISM_API=$(context api) PRISM_TOKEN=$(context token) python3 -B backend.py
+    same "$(effects)" 'book pen invalid invalid piano crash ink map cup'
+}

@@ -120,9 +120,7 @@ class Dispatcher:
         self._waiters[waiter] = None
         history.reach(call.names)
         history.queued.update([name for name in call.names if name in history])
-        recorded = [
-            history.sequences[n] for n in call.names if n in history.sequences and n not in history.reopened
-        ]
+        recorded = history.recorded_sequences(call.names)
         if not call.has_outcome:
             self._barriers.append(waiter)
         elif recorded:

@@ -15,7 +15,9 @@ from types import FrameType
 from typing import Any
 from weakref import WeakKeyDictionary, WeakSet, ref
 
-from .scope import PROGRAM_PACKAGES, current, ordered_session
+from . import pools
+from .branches import note_task
+from .scope import PROGRAM_PACKAGES, current, known_scope, ordered_session
 from .session import Session
 
 # Set in the SDK's tasks and callbacks, which are no part of a turn.
@@ -127,11 +129,19 @@ class ProgramTask(asyncio.Task):  # type: ignore[type-arg]
         scope = current()
         self._hash = zlib.crc32(scope.path.encode()) + scope.tasks
         scope.tasks += 1
-        self.cleanup = scope.cleanup
+        self.cleanup, self.turn = scope.cleanup, scope.turn
         super().__init__(coroutine, loop=loop, **options)
 
     def __hash__(self) -> int:
         return self._hash
+
+
+async def stop_tasks_of(turn: object) -> None:
+    """Cancel the tasks that the program has started in an actor's turn, and wait for their end."""
+    while tasks := [it for it in asyncio.all_tasks() if isinstance(it, ProgramTask) and it.turn is turn]:
+        for task in sorted(tasks, key=hash):
+            task.cancel()
+        await asyncio.wait(tasks)
 
 
 class OrderedSet(set[Any]):
@@ -186,6 +196,7 @@ def _program_session() -> Session | None:
 def install() -> None:
     """Hook the classes of loops, because the program or a framework may create the loop."""
     _hook(asyncio.BaseEventLoop, "call_at")
+    pools.install()
     if uvloop := getattr(sys.modules.get("uvloop"), "Loop", None):
         _hook(uvloop, "call_later")
     # `as_completed`, `wait` and `TaskGroup` start, return and cancel tasks in the order of a set.
@@ -220,13 +231,17 @@ def _hook(base: Any, timer_method: str) -> None:
 
     def create_task(loop: Any, *args: Any, **options: Any) -> Any:
         if not _program_session():
-            return native_create_task(loop, *args, **options)
+            task = native_create_task(loop, *args, **options)
+            if known_scope():
+                note_task(task)
+            return task
         factory, is_library = loop.get_task_factory(), _program_function(sys._getframe(1)) is None
         loop.set_task_factory(factory if factory or is_library else ProgramTask)
         try:
             task = native_create_task(loop, *args, **options)
         finally:
             loop.set_task_factory(factory)
+        note_task(task)
         # The stack of `create_task(asyncio.sleep(1))` will not show whose timer it is.
         if is_library:
             _library_tasks.add(task)

@@ -31,7 +31,9 @@ class History:
         self.cancelled = {step["name"] for step in self._steps if step["cancelled"]}
         self.open = {step["name"]: step for step in started.get("open_steps", ())}
         names = (*self.sequences, *self.open)
-        self.digests = RecordedDigests(path for name in names for path in (name, *ancestors(name)))
+        # The steps and the fibers around them.
+        self.paths = {path for name in names for path in (name, *ancestors(name))}
+        self.digests = RecordedDigests(self.paths)
         self.reached: set[str] = set()
         # Reached steps whose requests may still wait in an event loop.
         self.queued: set[str] = set()
@@ -43,6 +45,10 @@ class History:
 
     def __contains__(self, name: str) -> bool:
         return name in self.sequences or name in self.open
+
+    def recorded_sequences(self, names: Iterable[str]) -> list[int]:
+        """Return the positions of those steps whose recorded outcomes still hold."""
+        return [self.sequences[n] for n in names if n in self.sequences and n not in self.reopened]
 
     def reach(self, names: Iterable[str]) -> None:
         """Note that the program has asked for these steps."""

@@ -162,8 +162,7 @@ class Queries:
             return False
         history = self._session.history
         return all(
-            call.has_outcome
-            and not any(n in history.sequences and n not in history.reopened for n in call.names)
+            call.has_outcome and not history.recorded_sequences(call.names)
             for call in list(self._session.waiting)
         )
 

@@ -1,7 +1,7 @@
 """Names steps so that a replay finds them in whatever order parallel work runs.
 
 A name is `FIBER/LABEL:DIGEST@STASH#REPEAT`. The digest covers the arguments. Only identical calls
-are numbered, and they must come from one thread or task, which makes their order reproducible.
+are numbered, so they must not race: they come from one thread or task, or from several in sequence.
 Journals outlive SDK versions, so this format must not change.
 """
 
@@ -12,14 +12,16 @@ import threading
 from collections.abc import Callable
 from contextvars import ContextVar, Token
 from functools import lru_cache
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
-from .._dual import block
+from .._dual import T, block
 from .._json import digest
 from ..errors import UsageError
+from .branches import Position, pool_branch, position, running_loop
 from .session import Json, Session
 
 if TYPE_CHECKING:
+    from ..adapters.tasks import StepMemo
     from .attempt import Attempt
     from .turns import Turn
 
@@ -36,6 +38,14 @@ RESOLVERS: list[Callable[[Scope], Scope]] = []
 PROGRAM_PACKAGES = {"__main__"}
 
 
+class _Repeats(NamedTuple):
+    """The number of identical calls, and the origin of the latest."""
+
+    number: int
+    caller: object
+    position: Position | None = None
+
+
 class Scope:
     """A prefix of step names: the root, a fiber or the inside of a step. `with` makes it current."""
 
@@ -49,14 +59,18 @@ class Scope:
         self.step_defaults: Json = {}
         # Whether the thread belongs to `prism.parallel`, whose results do not depend on timing.
         self.joined = False
+        # Whether functions that are submitted to a thread pool run in this scope, instead of the root.
+        self.enters_pools = False
         self.attempt: Attempt | None = None
         self.turn: Turn | None = None
+        # The outcomes that an adapter keeps beyond a stash.
+        self.memo: StepMemo | None = None
         self.writer: str | None = None
         # The read-only method that runs in this scope.
         self.query: str | None = None
         self.stash = 0
         self.tasks = 0
-        self._calls: dict[tuple[str, str], tuple[int, object]] = {}
+        self._calls: dict[tuple[str, str], _Repeats] = {}
         self._shared: dict[str, Scope] = {}
 
     def __enter__(self) -> Scope:
@@ -66,12 +80,20 @@ class Scope:
     def __exit__(self, *_: object) -> None:
         _CURRENT.reset(self._token)
 
+    def run(self, function: Callable[[], T]) -> T:
+        """Call a function in this scope, which another thread may have entered."""
+        token = _CURRENT.set(self)
+        try:
+            return function()
+        finally:
+            _CURRENT.reset(token)
+
     def child(self, path: str) -> Scope:
         """Return the scope below a name that `claim` or `qualify` returned."""
         child = Scope(self.session, path)
         child.cleanup, child.attempt, child.writer = self.cleanup, self.attempt, self.writer
         child.skippable, child.joined = self.skippable, self.joined
-        child.step_defaults, child.turn = self.step_defaults, self.turn
+        child.step_defaults, child.turn, child.enters_pools = self.step_defaults, self.turn, self.enters_pools
         return child
 
     @property
@@ -92,14 +114,16 @@ class Scope:
 
     def claim(self, label: str, inputs: str = "", *, ordered: bool = False) -> str:
         """Name the next call. With `ordered`, the caller ensures that identical calls are sequential."""
-        caller = None if ordered else _caller()
+        caller, here = (None, None) if ordered else (_caller(), _position())
         with _naming:
-            count, first_caller = self._calls.get((label, inputs), (0, caller))
-            if first_caller is not caller:
+            count, last_caller, last = self._calls.get((label, inputs), (0, caller, None))
+            name = self.qualify(label) + (f"#{count + 1}" if count else "")
+            if last_caller is not caller and not (
+                last and here and last.precedes(here.branch, is_recorded=name in self.session.history.paths)
+            ):
                 raise ambiguous(label)
-            self._calls[label, inputs] = count + 1, caller
-        name = self.qualify(label)
-        return f"{name}#{count + 1}" if count else name
+            self._calls[label, inputs] = _Repeats(count + 1, caller, here)
+        return name
 
     def shared_child(self, label: str) -> Scope:
         """Open a fiber that parallel callers share. Each caller numbers its own repeats."""
@@ -108,7 +132,7 @@ class Scope:
             is_first = self._calls.get((label, ""), (0, caller))[1] is caller
             key = label, "" if is_first else str(id(caller))
             count = self._calls.get(key, (0,))[0]
-            self._calls[key] = count + 1, caller
+            self._calls[key] = _Repeats(count + 1, caller)
             child = self.child(self.qualify(label) + (f"#{count + 1}" if count else ""))
             first = self._shared.setdefault(child.path, child)
             child._calls, child._shared = first._calls, first._shared
@@ -153,7 +177,7 @@ class Scope:
 
     def claimed(self) -> set[str]:
         """Return the names that `claim` has given out since the last stash."""
-        counts = [(self.qualify(label), count) for (label, _), (count, _) in self._calls.items()]
+        counts = [(self.qualify(label), repeats.number) for (label, _), repeats in self._calls.items()]
         return {name if n == 1 else f"{name}#{n}" for name, count in counts for n in range(1, count + 1)}
 
     def check_can_save(self, operation: str) -> None:
@@ -183,13 +207,19 @@ def ambiguous(label: str) -> UsageError:
 
 
 def _caller() -> object:
-    asyncio = sys.modules.get("asyncio")
-    # Another thread may still be importing asyncio.
-    if asyncio and hasattr(asyncio, "current_task") and asyncio._get_running_loop():
-        return asyncio.current_task()
+    if running_loop():
+        return sys.modules["asyncio"].current_task()
+    if (work := pool_branch()) and work.has_scope:
+        return work
     thread = threading.current_thread()
     # A pool reuses its threads for unrelated work, so such a thread proves no order.
     return thread if _CURRENT.get() or thread is threading.main_thread() else object()
+
+
+def _position() -> Position | None:
+    # Such a call has left its fiber for the root, where a restart after a stash would number it anew.
+    is_astray = (work := pool_branch()) and not (work.is_in_root or _CURRENT.get())
+    return None if is_astray else position()
 
 
 def hosted_root(methods: Json | None = None) -> Scope:
@@ -213,9 +243,14 @@ def is_entered() -> bool:
     return _CURRENT.get() is not None
 
 
+def known_scope() -> Scope | None:
+    """Return the scope of the calling code if it belongs to a connected agent."""
+    return _CURRENT.get() or thread_root(threading.current_thread()) or _hosted
+
+
 def ordered_session() -> Session | None:
     """Return the session if the calling code belongs to a connected agent, and runs outside its steps."""
-    scope = _CURRENT.get() or thread_root(threading.current_thread()) or _hosted
+    scope = known_scope()
     return scope.session if scope and scope.is_ordered() else None
 
 

@@ -65,7 +65,7 @@ class Session:
         self.concluding: object = None
         self.history = History({})
         self.cancellations = Cancellations(self)
-        self.thread_order = ThreadOrder()
+        self.thread_order = ThreadOrder(self)
         self.dispatchers: dict[AbstractEventLoop, Dispatcher] = {}
         # The calls that the program waits for, each with the thread that it blocks.
         self.waiting: dict[Call, int | None] = {}
@@ -78,6 +78,10 @@ class Session:
         self.warnings: set[object] = set()
         # An adapter's check of each call, which returns a reason to halt.
         self.guard: Callable[[str, Json], str | None] | None = None
+        # During an `on_message` turn, functions that learn before its commit whether its changes are kept.
+        self.turn_listeners: list[Callable[[bool], None]] | None = None
+        # What adapters keep for the life of this run.
+        self.adapter_state: dict[object, Any] = {}
         self._halted: str | None = None
 
     @classmethod
@@ -112,6 +116,10 @@ class Session:
                 from .event_loop import install
 
                 install()
+            elif "concurrent.futures" in sys.modules:
+                from . import pools
+
+                pools.install()
 
     @property
     def has_turns(self) -> bool:

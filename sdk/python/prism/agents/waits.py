@@ -61,6 +61,14 @@ class Waiting:
 
 async def perform(scope: Scope, call: Call) -> Json:
     """Return the call's reply at the same point of the program in every run."""
+    if not (scope.memo and call.kind == "step"):
+        return await _perform(scope, call)
+    step = scope.memo.recall(call.names[0]) or await _perform(scope, call)
+    scope.memo.remember(call.names[0], step)
+    return step
+
+
+async def _perform(scope: Scope, call: Call) -> Json:
     session, call.cleanup = scope.session, scope.cleanup
     with Waiting(session, call):
         if scope.is_ordered():
@@ -73,7 +81,7 @@ async def perform(scope: Scope, call: Call) -> Json:
                 and not scope.joined
                 and threading.current_thread() is not session.main_thread
             ):
-                return await session.thread_order.perform(call, session.history)
+                return await session.thread_order.perform(call)
         session.history.reach(call.names)
         return await call.work()
 

@@ -41,6 +41,11 @@ def encode(hint: Any, value: Any, *, shared: bool = False) -> Any:
     return data
 
 
+def encode_adapted(hint: Any, value: Any) -> Any:
+    """Like `encode`, but always in Pydantic's format."""
+    return _adapted(hint, value)[0]
+
+
 def is_plain(value: Any) -> bool:
     """Return whether a value can be stored without a hint."""
     with suppress(TypeError, ValueError):

@@ -1,9 +1,11 @@
 """An actor's turns: what they commit, and what a failure leaves."""
 
 # ruff: noqa: RUF012
+import asyncio
 import json
 import random
 import unittest
+import uuid
 from dataclasses import dataclass, field
 
 import prism
@@ -80,6 +82,72 @@ class TurnTest(unittest.TestCase):
         self.agent.replay(Polite)
         self.assertEqual(self.agent.call("chat", "b"), "good day 2: 4")
 
+    def test_a_failed_turn_leaves_a_constant_as_it_is_written(self):
+        class Shop(prism.Actor):
+            prices = {1: (2, 3)}
+
+            @prism.on_message
+            def price(self, item: int) -> str:
+                return repr(self.prices[item])
+
+        agent = self.runner.start(Shop, name="shop")
+        agent.send(2)
+        self.assertEqual(agent.call("price", 1), "(2, 3)")
+
+    def test_a_method_keeps_its_changes_if_its_result_is_too_large(self):
+        class Wordy(Chat):
+            @prism.method
+            def talk(self) -> str:
+                self.history.append("kept")
+                return "x" * (18 << 20)
+
+        agent = self.runner.start(Wordy, name="wordy")
+        self.assertRaises(prism.StepFailed, agent.call, "talk")
+        self.assertEqual(agent.call("read"), ["kept"])
+
+    def test_a_task_ends_with_its_turn(self):
+        class Racer(prism.Actor):
+            count: int = 0
+
+            async def add_later(self):
+                await prism.sleep.aio(60)
+                self.count += 1
+
+            async def fail(self):
+                raise ValueError("at once")
+
+            @prism.on_message
+            async def race(self, fails: bool) -> int:
+                if fails:
+                    await asyncio.gather(self.add_later(), self.fail())
+                return self.count
+
+        agent = self.runner.start(Racer, name="racer")
+        agent.send(True)
+        self.runner.advance(120)
+        self.assertEqual((agent.call("race", False), len(agent.steps)), (0, 1))
+
+    def test_private_hints_need_not_resolve_without_public_attributes(self):
+        class Stateless(prism.Actor):
+            _client: "Missing"  # noqa: F821
+
+            @prism.method
+            def ping(self) -> str:
+                return "pong"
+
+        self.assertEqual(self.runner.start(Stateless, name="stateless").call("ping"), "pong")
+
+    def test_a_read_only_method_changes_nothing_through_vars(self):
+        class Nosy(Chat):
+            @prism.method(read_only=True)
+            def names(self) -> list[str]:
+                vars(self)["history"].clear()
+                return sorted(vars(self))
+
+        agent = self.runner.start(Nosy, name="nosy")
+        agent.send("a")
+        self.assertEqual((agent.call("names"), agent.call("read")), (["greetings", "history"], ["a", "A"]))
+
     def test_an_agent_calls_the_handler_with_the_body(self):
         @prism.agent
         def parent() -> str:
@@ -96,10 +164,15 @@ class Entry:
 
 class Notebook:
     entries: list[Entry]
+    copies: list[Entry]
     pages: dict[str, list[int]]
 
     def __init__(self):
         self.entries, self.pages = [Entry("x" * 100) for _ in range(200)], {}
+
+
+def rotate(mapping):
+    mapping[first] = mapping.pop(first := next(iter(mapping)))
 
 
 class AttributesTest(unittest.TestCase):
@@ -119,6 +192,32 @@ class AttributesTest(unittest.TestCase):
         added = [{"text": "new", "marks": []}]
         self.assertEqual(self.commit(), [{"path": ["entries"], "keep": 200, "append": added}])
 
+    def test_attributes_share_no_items_after_a_turn(self):
+        for _ in range(2):
+            self.actor.copies = list(self.actor.entries)
+            self.commit()
+        self.actor.entries[0].text = "edited"
+        self.assertEqual(self.actor.copies[0].text, "x" * 100)
+
+    def test_the_default_of_an_added_field_is_saved(self):
+        @dataclass
+        class Numbered(Entry):
+            id: uuid.UUID = field(default_factory=uuid.uuid4)
+
+        class Upgraded:
+            entries: list[Numbered]
+
+        actors, saved = (Upgraded(), Upgraded()), self.attributes.saved
+        for actor in actors:
+            self.attributes = Attributes(actor, saved, has_handler=True)
+            self.commit()
+        self.assertEqual(actors[0].entries, actors[1].entries)
+
+    def test_a_cycle_is_refused(self):
+        self.actor.tree = {"children": []}
+        self.actor.tree["children"] += [{"parent": self.actor.tree} for _ in range(9)]
+        self.assertRaises(TypeError, self.attributes.update)
+
     def test_any_series_of_edits_is_saved_exactly(self):
         choices, actor = random.Random(1), self.actor
         edits = [
@@ -126,6 +225,8 @@ class AttributesTest(unittest.TestCase):
             lambda: choices.choice(actor.entries).marks.append(1),
             lambda: [entry.marks.__setitem__(0, True) for entry in actor.entries if entry.marks],
             lambda: actor.entries.__delitem__(slice(choices.randrange(1, 400), None)),
+            lambda: choices.choice(actor.entries).marks.append({"a": None, "b": None}),
+            lambda: [rotate(mark) for entry in actor.entries for mark in entry.marks if type(mark) is dict],
             lambda: actor.entries.insert(0, Entry("first")),
             lambda: actor.pages.setdefault(str(choices.randrange(9)), []).extend(range(500)),
             lambda: actor.pages.pop(str(choices.randrange(9)), None),

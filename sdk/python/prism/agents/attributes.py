@@ -1,25 +1,15 @@
-"""Saves and restores an actor's attributes, at a cost that follows what a turn changed.
-
-Encoding a value by its hint is slow, so a large attribute is first compared with its pickled form from
-the last turn. That also finds a change deep inside an old item. Nothing is ever unpickled from storage.
-"""
+"""Saves and restores an actor's attributes. After a turn, they are what a restart would load."""
 
 from __future__ import annotations
 
-import copy
-import pickle
 from contextlib import suppress
+from functools import cached_property
 from typing import Any, ClassVar, NamedTuple, get_origin
 
-from .._hints import ADAPTED, bound_hints
-from .._json import restore_recorded, store
+from .._hints import bound_hints
+from .saved_values import Edit, SavedValue, copy_of, encode
 from .session import Json
-from .state_changes import apply_changes, assign, changes_between, splice
-
-# A list is compared in blocks of this many items.
-_BLOCK_ITEMS = 32
-# A smaller attribute is encoded and rebuilt after each turn, so that it is exactly what a restart loads.
-_LARGE_BYTES = 4096
+from .state_changes import apply_changes, assign, changes_between
 
 
 class Update(NamedTuple):
@@ -33,124 +23,102 @@ class Attributes:
     """The public attributes of one actor. `saved` is their JSON form in the last stash."""
 
     def __init__(self, actor: object, saved: Json, *, has_handler: bool) -> None:
-        self.saved, self._values, self._name = saved, vars(actor), type(actor).__name__
-        self._hints = bound_hints(type(actor))
-        self._pickles: dict[str, list[bytes]] = {}
-        self._defaults: Json = {}
+        self.saved, self._values, self._class = saved, vars(actor), type(actor)
+        self._has_handler = has_handler
+        self._loaded: dict[str, SavedValue] = {}
+        # The JSON forms of the constructor's values, and of the class's mutable defaults.
         self._initial: Json = {}
-        for name in saved:
-            self._rebuild(name, 0)
-        if has_handler:
-            self._copy_defaults(type(actor))
+        self._defaults: Json = {}
         for name in self._public():
             # Without `on_message`, the first call may still replace a value that cannot be saved.
-            with suppress(*([] if has_handler else [TypeError])):
-                if name not in saved:
+            with suppress(*([] if has_handler and name not in saved else [TypeError])):
+                if has_handler or name not in saved:
                     self._initial[name] = self._store(name)
         self._unsaved = set(self._public()) - {*saved, *self._initial}
+        if has_handler:
+            self._find_defaults()
+        for name in saved:
+            self._rebuild(name, 0)
+
+    @cached_property
+    def _hints(self) -> dict[str, Any]:
+        # An actor without public attributes may have hints that only a type checker can resolve.
+        return bound_hints(self._class)
 
     def update(self) -> Update:
         """Return the changes since the last stash. Raises `TypeError` if a value cannot be saved."""
-        update = Update(
-            [{"path": [name], "delete": True} for name in self.saved if name not in self._values], {}
-        )
+        deleted = [name for name in self.saved if name not in self._values]
+        update = Update([{"path": [name], "delete": True} for name in deleted], {})
         for name in self._public():
-            if name not in self.saved:
-                stored = self._store(name)
-                # An unchanged default stays out of the state, so that an upgrade can edit it.
-                if name not in self._defaults or changes_between([name], self._defaults[name], stored):
-                    update.changes.append(assign([name], stored))
-                    update.rebuilt[name] = 0
-            elif not self._update_large(name, update):
-                update.changes.extend(changes_between([name], self.saved[name], self._store(name)))
-                update.rebuilt[name] = 0
+            if edit := self._edit(name):
+                update.changes.extend(edit.changes)
+                update.rebuilt[name] = edit.kept
         return update
 
     def commit(self, update: Update) -> None:
         """Continue from an update that Prism has stored."""
         apply_changes(self.saved, update.changes)
+        self._loaded = {name: value for name, value in self._loaded.items() if name in self.saved}
         for name, kept in update.rebuilt.items():
             self._rebuild(name, kept)
+            self._loaded[name].is_verified = True
+        if self._has_handler:
+            self._reset()
 
     def roll_back(self) -> None:
         """Return to the last stash, or to the initial value of an attribute that it lacks."""
-        for name in set(self._public()) - self._unsaved:
+        for name in set(self._public()) - self._unsaved - self.saved.keys():
             del self._values[name]
-        for name, stored in self._initial.items():
-            self._values[name] = self._restore(name, stored)
-        for name in self.saved:
-            self._rebuild(name, 0)
+        for name, loaded in self._loaded.items():
+            self._rebuild(name, loaded.unchanged_items(self._values.get(name)))
+        self._reset()
 
     def _public(self) -> list[str]:
         return [name for name in self._values if name[0] != "_"]
 
-    def _copy_defaults(self, cls: type) -> None:
-        """Give the actor its own copy of defaults such as `history: list[str] = []`."""
-        for name in dir(cls):
-            hint, default = self._hints.get(name), getattr(cls, name, None)
-            is_mutable = isinstance(default, (list, dict, set)) or (hint and type(default).__hash__ is None)
-            is_shared = name[0] == "_" or ClassVar in (hint, get_origin(hint))
-            if is_mutable and not is_shared and name not in self._values:
+    def _find_defaults(self) -> None:
+        """Find defaults such as `history: list[str] = []`, of which the actor needs its own copy."""
+        for name in dir(self._class):
+            default = getattr(self._class, name, None)
+            if name[0] == "_" or name in self._values or type(default).__hash__ is not None:
+                continue
+            hint = self._hints.get(name)
+            if (hint or isinstance(default, (list, dict, set))) and ClassVar not in (hint, get_origin(hint)):
                 with suppress(TypeError):  # A list of tools is a constant, not state.
-                    self._defaults[name] = store(hint or Any, default)
-                    self._values[name] = copy.deepcopy(default)
+                    stored = encode(hint or Any, default)
+                    self._values[name], self._defaults[name] = copy_of(default), stored
 
-    def _update_large(self, name: str, update: Update) -> bool:
-        """Handle an attribute that is unchanged, or a list whose start is. Return false for any other."""
-        value, pickles = self._values[name], self._pickles.get(name, [])
-        if sum(map(len, pickles)) < _LARGE_BYTES:
-            return False
-        path, items = _array_in([name], self.saved[name])
-        if type(value) is not list or items is None:
-            return _pickled(value, 0) == pickles
-        kept = 0
-        for block in pickles[:-1]:
-            if _pickled(value[kept : kept + _BLOCK_ITEMS], 0)[:1] != [block]:
-                break
-            kept += _BLOCK_ITEMS
-        tail_path, tail = _array_in([name], self._store(name, value[kept:]))
-        if tail is None or (tail and tail_path != path):
-            return False
-        update.changes.extend(splice(path, kept, items[kept:], tail))
-        update.rebuilt[name] = kept
-        return True
+    def _reset(self) -> None:
+        """Give the attributes that are not saved their initial values."""
+        for name in [name for name in (*self._initial, *self._defaults) if name not in self.saved]:
+            if name in self._defaults:
+                self._values[name] = copy_of(getattr(self._class, name))
+            else:
+                self._values[name] = SavedValue(self._hint(name)).load(self._initial[name], 0)
+
+    def _hint(self, name: str) -> Any:
+        return self._hints.get(name, Any)
+
+    def _edit(self, name: str) -> Edit | None:
+        if name not in self.saved:
+            stored = self._store(name)
+            # An unchanged default stays out of the state, so that an upgrade can edit it.
+            is_default = name in self._defaults and not changes_between([name], self._defaults[name], stored)
+            return None if is_default else Edit([assign([name], stored)], 0)
+        loaded, value, saved = self._loaded[name], self._values[name], self.saved[name]
+        if loaded.is_unchanged(value):
+            return None
+        edit = loaded.edit_end([name], saved, value)
+        return edit or Edit(changes_between([name], saved, self._store(name)), 0)
 
     def _rebuild(self, name: str, kept: int) -> None:
-        stored = self.saved[name]
-        if not kept:
-            value = self._restore(name, stored)
-        else:
-            tail = {ADAPTED: stored[ADAPTED][kept:]} if isinstance(stored, dict) else stored[kept:]
-            value = self._values[name][:kept] + self._restore(name, tail)
-        self._values[name] = value
-        new = _pickled(value, kept)
-        self._pickles[name] = new and self._pickles.get(name, [])[: kept // _BLOCK_ITEMS] + new
+        if name not in self._loaded:
+            self._loaded[name] = SavedValue(self._hint(name))
+        self._values[name] = self._loaded[name].load(self.saved[name], kept)
 
-    def _restore(self, name: str, stored: Any) -> Any:
-        # Without the copy, the attribute could share its parts with `saved`.
-        return restore_recorded(self._hints.get(name, Any), pickle.loads(pickle.dumps(stored)))
-
-    def _store(self, name: str, part: list[Any] | None = None) -> Any:
+    def _store(self, name: str) -> Any:
         try:
-            return store(self._hints.get(name, Any), self._values[name] if part is None else part)
+            return encode(self._hint(name), self._values[name])
         except TypeError as error:
             advice = "if it is not state, start its name with an underscore"
-            raise TypeError(f"cannot save {self._name}.{name}: {error}; {advice}") from None
-
-
-def _array_in(path: list[str], stored: Any) -> tuple[list[str], list[Any] | None]:
-    """Find the array of a stored list, which Pydantic's format wraps in an object."""
-    if isinstance(stored, dict) and ADAPTED in stored:
-        path, stored = [*path, ADAPTED], stored[ADAPTED]
-    return path, stored if isinstance(stored, list) else None
-
-
-def _pickled(value: Any, start: int) -> list[bytes]:
-    """Pickle a value whole, or a list in blocks from `start` on. Return nothing if pickle refuses it."""
-    try:
-        if type(value) is not list:
-            return [pickle.dumps(value, 4)]
-        starts = range(start, len(value) + 1, _BLOCK_ITEMS)
-        return [pickle.dumps(value[at : at + _BLOCK_ITEMS], 4) for at in starts]
-    except Exception:
-        return []
+            raise TypeError(f"cannot save {self._class.__name__}.{name}: {error}; {advice}") from None

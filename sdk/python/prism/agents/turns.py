@@ -5,10 +5,9 @@ from __future__ import annotations
 import copy
 import functools
 from collections.abc import Mapping
-from contextlib import suppress
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from .._dual import call_user
+from .._dual import BLOCKING, call_user
 from .._json import untagged
 from ..errors import ApiError, UsageError, describe, leaves, print_traceback
 from .actions import Action, Plan
@@ -16,6 +15,7 @@ from .attributes import Attributes
 from .fibers import commit_stash
 from .messages import Message, receive, reply
 from .queries import queries_of
+from .read_only import call_on_copy
 from .scope import Scope, current, reading_scope
 from .session import Json
 from .state_changes import apply_changes
@@ -66,40 +66,41 @@ class TurnLoop:
         with self._scope as scope:
             for name, exposed in self._methods.items():
                 if exposed.read_only:
-                    handler = functools.partial(_read, self._actor, exposed)
+                    handler = functools.partial(call_on_copy, self._actor, exposed.function)
                     queries_of(scope.session).register(name, exposed.signature, handler)
             while True:
                 await self._turn(await _begin_turn.aio())
 
     async def _turn(self, message: Message) -> None:
         exposed = self._methods.get(message.subject or "", self._handler)
+        self._scope.session.turn_listeners = [] if exposed and exposed.takes_messages else None
         try:
             outcome = {"result": await self._call(exposed, message)}
         except Exception as error:
             outcome = _failure(error)
             if exposed and exposed.takes_messages:
                 self._attributes.roll_back()
-        try:
-            await self._end(message, outcome)
-        except (TypeError, ValueError, ApiError) as error:
-            # The state cannot be saved, so the turn must not look like a success.
+        # If the result or the state cannot be saved, the turn must not look like a success.
+        if not (refusal := await self._try_end(message, outcome)):
+            return
+        # A method keeps its changes if only its result was refused.
+        if (exposed and exposed.takes_messages) or await self._try_end(message, refusal):
             self._attributes.roll_back()
-            await self._end(message, _failure(error))
+            await self._end(message, refusal)
 
     async def _call(self, exposed: Method[Any, Any] | None, message: Message) -> Any:
         """Return the result in the form that the sender decodes."""
         if exposed is None:
             raise LookupError(f"no method {message.subject!r}; use one of: {', '.join(self._methods)}")
         scope, defaults = self._scope, self._scope.step_defaults
-        scope.turn = Turn(scope.stash + 1, message)
+        scope.turn, scope.enters_pools = Turn(scope.stash + 1, message), exposed.takes_messages
         if exposed.takes_messages and scope.session.replays:
             # A step that keeps failing ends this turn, instead of holding up the next messages.
             scope.step_defaults = {**defaults, "on_exhausted": "raise"}
         try:
-            arguments = exposed.arguments(message.body)
-            result = await call_user(functools.partial(exposed.function, self._actor, **arguments))
+            result = await self._invoke(exposed, message)
         finally:
-            scope.turn, scope.step_defaults = None, defaults
+            scope.turn, scope.step_defaults, scope.enters_pools = None, defaults, False
         if message.call and message.sender:
             return exposed.signature.encode("return", result)
         try:
@@ -109,8 +110,33 @@ class TurnLoop:
                 raise
             return None  # Nobody waits for it.
 
+    async def _invoke(self, exposed: Method[Any, Any], message: Message) -> Any:
+        function = functools.partial(exposed.function, self._actor, **exposed.arguments(message.body))
+        if BLOCKING.get() or not exposed.takes_messages:
+            return await call_user(function)
+        from .event_loop import stop_tasks_of
+
+        # A task that outlived its turn would change the next one, but only until a restart.
+        try:
+            result = await call_user(function)
+        except Exception:
+            await stop_tasks_of(self._scope.turn)
+            raise
+        await stop_tasks_of(self._scope.turn)
+        return result
+
+    async def _try_end(self, message: Message, outcome: Json) -> Json | None:
+        """End the turn, or return the failure that prevents it."""
+        try:
+            await self._end(message, outcome)
+        except (TypeError, ValueError, ApiError) as error:
+            return _failure(error)
+        return None
+
     async def _end(self, message: Message, outcome: Json) -> None:
         update = self._attributes.update()
+        for listener in self._scope.session.turn_listeners or ():
+            listener("error" not in outcome)
         if self._scope.session.has_turns:
             await commit_stash(self._scope, {"changes": update.changes, "turn": outcome})
         else:
@@ -127,13 +153,3 @@ def _failure(error: Exception) -> Json:
     print_traceback(error)
     cause = leaves(error)[0]
     return {"error": {"message": describe(cause), "kind": type(cause).__name__}}
-
-
-def _read(actor: object, exposed: Method[Any, Any], /, **arguments: Any) -> Any:
-    """Call a read-only method on a copy, because a replay would not repeat its changes."""
-    clone = copy.copy(actor)
-    for name, value in list(vars(clone).items()):
-        if name[0] != "_":
-            with suppress(TypeError):  # In mid-turn, an attribute may hold a client or a lock.
-                vars(clone)[name] = copy.deepcopy(value)
-    return exposed.function(clone, **arguments)

@@ -14,7 +14,12 @@ from .records import LOCAL_KINDS, AgentRecord, Message, Step, check_name, failur
 
 _TIMEOUT_GRACE_MS = 2000
 # The results of skipped actions, which the SDKs decode.
-_SKIPPED_RESULTS = {"send": {"id": ""}, "publish": {"delivered": 0}, "reply": {"delivered": False}}
+_SKIPPED_RESULTS = {
+    "send": {"id": ""},
+    "publish": {"delivered": 0},
+    "reply": {"delivered": False},
+    **{kind: {"ok": False, "version": 0, "value": None} for kind in ("get", "set")},
+}
 
 
 def kind_of(request: Json) -> str:

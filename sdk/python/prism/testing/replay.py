@@ -54,7 +54,8 @@ class Replay:
         self._cursors: dict[str, int] = {}
         # New steps that ran where an older one was next, by the shapes of both.
         self._insertions: dict[tuple[str, str], tuple[str, _Expected]] = {}
-        self._has_received = False
+        # The position of the latest `receive` whose message the run has replayed.
+        self._last_message = -1
         # Whether the run went idle, and so replays no further steps.
         self.idled = False
 
@@ -83,7 +84,8 @@ class Replay:
                     self._note_insertion(name)
                 else:
                     self._cursors[_fiber(name)] = max(found.position, self._cursors.get(_fiber(name), 0))
-                self._has_received |= found.step.kind == "receive"
+                if found.step.message:
+                    self._last_message = max(self._last_message, found.position)
                 del self._unvisited[name]
 
     def _below(self, fiber: str | None) -> list[str]:
@@ -108,6 +110,10 @@ class Replay:
                 if ahead and self._was_read_before(name, ahead.step):
                     found, action = ahead, f'tried to cancel step "{name}"'
         elif call == "stash":
+            if "turn" in body:  # An older SDK answered the call with a step.
+                self.visit(
+                    [it for it in self._below(body["fiber"]) if self._unvisited[it].step.kind == "reply"]
+                )
             below, action = self._below(body["fiber"]), f'tried to stash fiber "{body["fiber"]}"'
             if below and self._ahead():
                 found = self._unvisited[below[0]]
@@ -123,9 +129,10 @@ class Replay:
 
     def _is_in_old_turn(self, request: Json) -> bool:
         """Return whether a new step comes between two recorded receives."""
-        if not self._has_received or request.get("skippable") or request.get("cleanup"):
+        if self._last_message < 0 or request.get("skippable") or request.get("cleanup"):
             return False
-        return not self._agent.is_ending and bool(self._first(lambda it: it.step.kind == "receive"))
+        later = self._first(lambda it: it.step.kind == "receive" and it.position > self._last_message)
+        return bool(later and self._ahead()) and not self._agent.is_ending
 
     def _check_addition(self, request: Json) -> Divergence | None:
         name = request["name"]

@@ -1,0 +1,120 @@
+"""Loads and encodes one attribute of an actor, at a cost that follows what a turn has changed."""
+
+from __future__ import annotations
+
+import copy
+import pickle
+from collections import abc
+from contextlib import suppress
+from typing import Any, NamedTuple
+
+from .._columns import decode_copy, plain_copy
+from .._hints import ADAPTED, members, split
+from .._json import restore_recorded, store
+from .session import Json
+from .snapshots import ListSnapshot, Snapshot
+from .state_changes import splice
+
+# After a start, this many of a list's oldest items show whether an upgrade has changed their class.
+_SAMPLE_ITEMS = 8
+
+
+class Edit(NamedTuple):
+    """The changes to a value, and the number of list items that they leave alone."""
+
+    changes: list[Json]
+    kept: int
+
+
+def encode(hint: Any, value: Any) -> Any:
+    """Like `store`, but faster for a large value that is JSON already."""
+    plain = plain_copy(hint, value)
+    return plain[0] if plain else store(hint, value)
+
+
+def copy_of(value: Any) -> Any:
+    """Like `copy.deepcopy`, but faster for a large value."""
+    if plain := plain_copy(Any, value):
+        return plain[0]
+    with suppress(Exception):
+        return pickle.loads(pickle.dumps(value, pickle.HIGHEST_PROTOCOL))
+    return copy.deepcopy(value)
+
+
+class SavedValue:
+    """Tracks the changes to a value since it was loaded from its JSON form."""
+
+    def __init__(self, hint: Any) -> None:
+        self._hint = hint
+        options = [split(member)[0] for member in members(hint) if member is not type(None)]
+        # The end of a union's list might fit another member than its start.
+        self._splits = len(options) == 1 and options[0] in (Any, list, abc.Sequence)
+        self._items: list[Any] = []
+        self._list: ListSnapshot | None = None
+        self._whole: Snapshot | None = None
+        # Whether the value has been saved since the start. A field that an upgrade has added gets a
+        # default, which may differ in the next process unless it is saved.
+        self.is_verified = False
+
+    def load(self, stored: Any, kept: int) -> Any:
+        """Return the value. The first `kept` items of a list are those that the last call returned."""
+        if kept:
+            rest = {ADAPTED: stored[ADAPTED][kept:]} if isinstance(stored, dict) else stored[kept:]
+            has_rest = _array_in([], rest)[1]
+            try:
+                value = self._items[:kept] + (self._decode(rest) if has_rest else [])
+            except (TypeError, ValueError):  # The hint constrains the whole list.
+                return self.load(stored, 0)
+        else:
+            value = self._decode(stored)
+        if self._splits and type(value) is list and len(value) == len(_array_in([], stored)[1] or ()):
+            self._items, self._list, self._whole = list(value), self._list or ListSnapshot(), None
+            self._list.update(value, kept)
+        else:
+            self._items, self._list, self._whole = [], None, Snapshot([value])
+        return value
+
+    def is_unchanged(self, value: Any) -> bool:
+        """Return whether a value other than a list needs no encoding."""
+        return self.is_verified and self._whole is not None and self._whole.matches([value])
+
+    def unchanged_items(self, value: Any) -> int:
+        """Return a number of items at the start of a list that are as they were loaded."""
+        return self._list.unchanged(value) if self._list and type(value) is list else 0
+
+    def edit_end(self, path: list[str], stored: Any, value: Any) -> Edit | None:
+        """Return the changes to a list by encoding only its end, if that is possible."""
+        (path, items), kept = _array_in(path, stored), self.unchanged_items(value)
+        if not kept or items is None:
+            return None
+        is_adapted = isinstance(stored, dict)
+        if not self.is_verified:
+            count = min(kept, _SAMPLE_ITEMS)
+            if self._encode_items(value[:count], is_adapted) != items[:count]:
+                return None
+        rest = self._encode_items(value[kept:], is_adapted)
+        return None if rest is None else Edit(splice(path, kept, items[kept:], rest), kept)
+
+    def _encode_items(self, items: list[Any], is_adapted: bool) -> list[Any] | None:
+        """Encode a part of the list in the format of the rest."""
+        if not items:
+            return []
+        with suppress(Exception):  # Encoding the whole value reports the error.
+            if is_adapted:
+                from .._encode import encode_adapted
+
+                return _array_in([], encode_adapted(self._hint, items))[1]
+            return stored if isinstance(stored := encode(self._hint, items), list) else None
+        return None
+
+    def _decode(self, stored: Any) -> Any:
+        with suppress(TypeError, ValueError):
+            return decode_copy(self._hint, stored)
+        return restore_recorded(self._hint, decode_copy(Any, stored))
+
+
+def _array_in(path: list[str], stored: Any) -> tuple[list[str], list[Any] | None]:
+    """Find the array of a stored list, which Pydantic's format wraps in an object."""
+    if isinstance(stored, dict) and ADAPTED in stored:
+        path, stored = [*path, ADAPTED], stored[ADAPTED]
+    return path, stored if isinstance(stored, list) else None

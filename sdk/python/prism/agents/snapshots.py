@@ -1,0 +1,103 @@
+"""Finds out whether a value has changed, without encoding or copying it.
+
+A snapshot lists the containers inside the value, and the objects that each refers to. If they still refer
+to the same objects, nothing has changed at any depth. That takes one pass over pointers, in C.
+"""
+
+from __future__ import annotations
+
+import functools
+import gc
+from collections import deque
+from itertools import chain, compress
+from operator import is_
+from typing import Any
+
+from .._hints import is_record
+
+# A list is compared in blocks of this many items.
+_BLOCK_ITEMS = 128
+# Below this depth, the walk looks out for cycles.
+_TREE_DEPTH = 8
+_COLLECTIONS = (list, dict, tuple, set, frozenset, deque)
+
+
+@functools.cache
+def _is_container(kind: type) -> bool:
+    return issubclass(kind, _COLLECTIONS) or is_record(kind)
+
+
+@functools.cache
+def _is_constant(kind: type) -> bool:
+    """An object that hashes by its value, such as a date, does not change."""
+    return kind is type(None) or issubclass(kind, type) or kind.__hash__ not in (None, object.__hash__)
+
+
+def _select(values: list[Any], types: set[type], wanted: set[type]) -> list[Any]:
+    if wanted == types or not wanted:
+        return values if wanted else []
+    return list(compress(values, map(wanted.__contains__, map(type, values))))
+
+
+class Snapshot:
+    """The state of some values. One that holds an object of an unknown kind never counts as unchanged."""
+
+    def __init__(self, values: list[Any]) -> None:
+        self.size, self._is_complete = len(values), True
+        self._containers: list[Any] = []
+        self._collections: list[Any] = []
+        self._objects: list[Any] = []
+        self._referents, level, depth, seen = list(values), values, 0, set[int]()
+        while level:
+            if (depth := depth + 1) > _TREE_DEPTH:
+                level = list({id(it): it for it in level if id(it) not in seen}.values())
+                seen.update(map(id, level))
+            level = gc.get_referents(*self._add(level))
+            self._referents += level
+        self._lengths, self._keys = self._shape()
+
+    def _add(self, level: list[Any]) -> list[Any]:
+        """Note the containers among these objects, and return them."""
+        types = set(map(type, level))
+        kinds = set(filter(_is_container, types))
+        self._is_complete &= all(map(_is_constant, types - kinds))
+        containers = _select(level, types, kinds)
+        # Python creates an instance's dictionary on demand, which would look like a change.
+        deque(map(vars, _select(containers, kinds, {it for it in kinds if it.__dictoffset__})), 0)
+        self._containers += containers
+        self._collections += _select(containers, kinds, {it for it in kinds if issubclass(it, _COLLECTIONS)})
+        self._objects += _select(containers, kinds, {it for it in kinds if issubclass(it, dict)})
+        return containers
+
+    def _shape(self) -> tuple[list[int], list[Any]]:
+        # The garbage collector does not list a dictionary's text keys.
+        return list(map(len, self._collections)), list(chain.from_iterable(self._objects))
+
+    def matches(self, values: list[Any]) -> bool:
+        """Return whether these are the same values, in the same state."""
+        if not self._is_complete or len(values) != self.size:
+            return False
+        referents = values + gc.get_referents(*self._containers)
+        is_same = len(referents) == len(self._referents) and all(map(is_, referents, self._referents))
+        return is_same and self._shape() == (self._lengths, self._keys)
+
+
+class ListSnapshot:
+    """The state of a list, which can tell how much of its start is unchanged."""
+
+    def __init__(self) -> None:
+        self._blocks: list[Snapshot] = []
+
+    def update(self, items: list[Any], kept: int) -> None:
+        """Follow a list whose first `kept` items are unchanged."""
+        starts = range(kept - kept % _BLOCK_ITEMS, len(items), _BLOCK_ITEMS)
+        self._blocks[kept // _BLOCK_ITEMS :] = [Snapshot(items[at : at + _BLOCK_ITEMS]) for at in starts]
+
+    def unchanged(self, items: list[Any]) -> int:
+        """Return a number of items at the start that have not changed."""
+        kept = 0
+        for block in self._blocks:
+            if not block.matches(items[kept : kept + block.size]):
+                break
+            kept += block.size
+        return kept

@@ -8,14 +8,18 @@ from __future__ import annotations
 
 import functools
 import math
+from abc import ABCMeta
+from collections import deque
 from collections.abc import Callable
-from itertools import chain, compress, islice
-from operator import itemgetter
-from typing import Any, Union
+from contextlib import suppress
+from itertools import chain, compress, islice, repeat
+from operator import is_, itemgetter
+from typing import Any, Literal, Union
 
 from ._hints import ADAPTED, TAG, bound_hints, members, split
 
 _SCALARS = frozenset((type(None), bool, int, float, str))
+_CO_VARKEYWORDS = 0x08
 # Converts a column that the rules below do not cover.
 _Fallback = Callable[[Any, list[Any]], list[Any]]
 
@@ -42,16 +46,45 @@ def _refuse(hint: Any, values: list[Any]) -> list[Any]:
 
 
 def _decode_each(hint: Any, values: list[Any]) -> list[Any]:
+    if not any(map(_init_fields, members(hint))) or not _are_objects(values):
+        return _decode_singly(hint, values)
+    shapes, result = list(map(tuple, values)), list(values)
+    for keys in dict.fromkeys(shapes):
+        mask = list(map(keys.__eq__, shapes))
+        _merge(result, mask, _decode_records(hint, keys, list(compress(values, mask))))
+    return result
+
+
+def _decode_singly(hint: Any, values: list[Any]) -> list[Any]:
     from ._codec import decode
 
-    if (fields := _field_names(hint)) and _are_objects(values) and set(map(tuple, values)) == {fields}:
-        kind, hints = split(hint)[0], bound_hints(hint)
-        columns = [
-            _convert(hints.get(name, Any), list(map(itemgetter(name), values)), _decode_each)
-            for name in fields
-        ]
-        return list(map(kind, *columns))
     return [decode(hint, value) for value in _convert(Any, values, _keep_objects)]
+
+
+def _decode_records(hint: Any, keys: tuple[str, ...], values: list[Any]) -> list[Any]:
+    """Decode objects with the same keys as the first member that fits, which is the codec's choice."""
+    for member in members(hint):
+        if not (fields := _init_fields(member)):
+            break
+        if not fields.issuperset(keys):
+            continue
+        hints = bound_hints(member)
+        columns = {key: list(map(itemgetter(key), values)) for key in keys}
+        literals = [(split(hints.get(key)), column) for key, column in columns.items()]
+        if any(kind is Literal and not any(map(args.__contains__, it)) for (kind, args), it in literals):
+            continue
+        with suppress(TypeError, ValueError, ArithmeticError):
+            decoded = [_convert(hints.get(key, Any), column, _decode_each) for key, column in columns.items()]
+            return _construct(split(member)[0], keys, decoded, len(values))
+        break
+    return _decode_singly(hint, values)
+
+
+def _construct(kind: Any, keys: tuple[str, ...], columns: list[list[Any]], count: int) -> list[Any]:
+    code = kind.__init__.__code__
+    if keys and code.co_varnames[1 : code.co_argcount] == keys:
+        return list(map(kind, *columns))
+    return [kind(**dict(zip(keys, row))) for row in (zip(*columns) if keys else [()] * count)]
 
 
 def _keep_objects(hint: Any, values: list[Any]) -> list[Any]:
@@ -62,17 +95,19 @@ def _keep_objects(hint: Any, values: list[Any]) -> list[Any]:
 def _convert(hint: Any, values: list[Any], fallback: _Fallback) -> list[Any]:
     """Return `values` itself if it holds only scalars that need no conversion."""
     (kind, args), types = split(hint), set(map(type, values))
-    allowed = _SCALARS if kind is Any else _SCALARS.intersection(split(each)[0] for each in members(hint))
-    if types <= allowed:
+    # In a union, the codec prefers the member that is exactly the value's type.
+    allowed = (
+        _SCALARS if kind is Any else {it for it in _SCALARS if it is kind or (kind is Union and it in args)}
+    )
+    if types <= allowed or (kind is Literal and types == {str} and set(values).issubset(args)):
         is_finite = float not in types or all(math.isfinite(it) for it in values if type(it) is float)
         return values if is_finite or fallback is not _refuse else fallback(hint, values)
-    if kind is Any and len(types) > 1:
-        return _convert_by_type(hint, values, types - allowed, fallback)
+    if len(types) > 1 and kind in (Any, Union):
+        return _convert_by_type(hint, values, fallback)
     if fallback is _refuse and not types & _SCALARS and len(set(map(id, values))) < len(values):
         raise _Irregular  # In a cycle, each column would be larger than the last.
-    if kind is Union and type(None) in allowed and len(members(hint)) == 2 and not _has_tags(values):
-        [option] = [member for member in members(hint) if split(member)[0] is not type(None)]
-        return _convert_by_type(option, values, types - {type(None)}, fallback)
+    if kind is Union and len(args) == 2 and type(None) in args and not _has_tags(values):
+        return _convert(args[args[0] is type(None)], values, fallback)
     if types == {list} and kind in (list, Any):
         items = list(chain.from_iterable(values))
         converted = _convert(args[0] if args else Any, items, fallback)
@@ -85,17 +120,19 @@ def _convert(hint: Any, values: list[Any], fallback: _Fallback) -> list[Any]:
     return fallback(hint, values)
 
 
-def _convert_by_type(hint: Any, values: list[Any], types: set[type], fallback: _Fallback) -> list[Any]:
-    """Convert the values of each of these types as a column, and keep the others."""
+def _convert_by_type(hint: Any, values: list[Any], fallback: _Fallback) -> list[Any]:
     result, found = list(values), list(map(type, values))
-    if fallback is _refuse and float in found:
-        _convert(float, [value for value in values if type(value) is float], fallback)
-    for kind in types:
-        mask = [each is kind for each in found]
-        converted = _convert(hint, list(compress(values, mask)), fallback)
-        for index, value in zip(compress(range(len(mask)), mask), converted):
-            result[index] = value
+    for kind in dict.fromkeys(found):
+        mask = list(map(is_, found, repeat(kind)))
+        column = list(compress(values, mask))
+        if (converted := _convert(hint, column, fallback)) is not column:
+            _merge(result, mask, converted)
     return result
+
+
+def _merge(result: list[Any], mask: list[bool], values: list[Any]) -> None:
+    """Put values in the places that `mask` selects."""
+    deque(map(result.__setitem__, compress(range(len(mask)), mask), values), 0)
 
 
 def _convert_objects(hint: Any, values: list[Any], fallback: _Fallback) -> list[Any]:
@@ -120,15 +157,16 @@ def _has_tags(values: list[Any]) -> bool:
     return not {TAG, ADAPTED}.isdisjoint(chain.from_iterable(objects))
 
 
-def _field_names(hint: Any) -> tuple[str, ...]:
+def _init_fields(hint: Any) -> frozenset[str]:
     kind = split(hint)[0]
-    return _positional_fields(kind) if isinstance(kind, type) else ()
+    return _class_fields(kind) if isinstance(kind, type) else frozenset()
 
 
 @functools.cache
-def _positional_fields(kind: Any) -> tuple[str, ...]:
-    """Return the fields of a dataclass whose constructor takes exactly those, in their order."""
-    names = tuple(getattr(kind, "__dataclass_fields__", ()))
-    code = getattr(kind.__init__, "__code__", None)
-    is_plain = code and type(kind) is type and not issubclass(kind, dict)
-    return names if is_plain and code and code.co_varnames[1 : code.co_argcount] == names else ()
+def _class_fields(kind: Any) -> frozenset[str]:
+    """Return the fields of a dataclass whose constructor takes exactly those."""
+    fields, code = getattr(kind, "__dataclass_fields__", ()), getattr(kind.__init__, "__code__", None)
+    if not fields or not code or type(kind) not in (type, ABCMeta) or issubclass(kind, dict):
+        return frozenset()
+    names = frozenset(code.co_varnames[1 : code.co_argcount + code.co_kwonlyargcount])
+    return names if names == set(fields) and not code.co_flags & _CO_VARKEYWORDS else frozenset()

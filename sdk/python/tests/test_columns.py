@@ -25,7 +25,24 @@ class Urgent(Line):
     level: int = 0
 
 
+@dataclass
+class Question:
+    text: Union[str, list[str]]
+    kind: Literal["question"] = "question"
+
+
+@dataclass
+class Answer:
+    text: Union[str, list[str]]
+    kind: Literal["answer"] = "answer"
+
+
 CASES = [
+    (
+        list[Union[Question, Answer, Line, None]],
+        [Answer("a"), Line("b"), None, Question(["c"]), Answer(["d"])],
+    ),
+    (list[Union[Question, Answer]], [Answer("a"), Answer("b")]),
     (list[str], ["a", "é"]),
     (list[float], [1, 2.5]),
     (list[Union[int, str, None]], [1, "1", None]),

@@ -105,6 +105,18 @@ class TurnTest(unittest.TestCase):
         self.assertRaises(prism.StepFailed, agent.call, "talk")
         self.assertEqual(agent.call("read"), ["kept"])
 
+    def test_a_turn_that_overfills_the_state_fails_alone(self):
+        class Hoarder(Chat):
+            @prism.on_message
+            def chat(self, mebibytes: int) -> int:
+                self.history.append("x" * (mebibytes << 20))
+                return len(self.history)
+
+        agent = self.runner.start(Hoarder, name="hoarder")
+        for mebibytes in (9, 9, 0):
+            agent.send(mebibytes)
+        self.assertEqual([turn.result for turn in agent.turns], [1, None, 2])
+
     def test_a_task_ends_with_its_turn(self):
         class Racer(prism.Actor):
             count: int = 0

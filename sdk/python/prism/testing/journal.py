@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import hashlib
+from typing import Any
 
+from .._columns import decode_copy
+from .._json import dumps
 from ..agents.history import ancestors
-from ..agents.session import FINISHED, Json
+from ..agents.session import FINISHED, VALUE_BYTES_MAX, Json
 from ..agents.state_changes import apply_changes
 from ..errors import ApiError
 from . import actions, mailbox, turns
@@ -231,8 +234,11 @@ def stash(agent: AgentRecord, body: Json) -> None:
     """Save a fiber's state, and drop the steps and stashes that it replaces."""
     prefix, state = body["fiber"] and f"{body['fiber']}/", body.get("state")
     if "changes" in body:
-        state = agent.stashes.get(body["fiber"], {"state": {}})["state"]
+        # The copy leaves the state alone if the stash is refused.
+        state = decode_copy(Any, agent.stashes.get(body["fiber"], {"state": {}})["state"])
         apply_changes(state, body["changes"])
+        if (size := len(dumps(state))) > VALUE_BYTES_MAX:
+            raise ApiError("too_large", f"the state has {size} bytes; keep data above 16 MiB in a file")
     if "turn" in body:
         turns.end(agent, body["turn"])
     for step in [step for step in agent.steps.values() if step.name.startswith(prefix)]:

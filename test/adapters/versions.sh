@@ -1,5 +1,5 @@
 #!/bin/bash
-# Runs the Python adapters' tests against each older framework version in versions.txt.
+# Runs the adapters' tests against each older framework version in versions.txt.
 #
 # Usage: versions.sh install|test DIRECTORY [FILTER]
 #
@@ -10,6 +10,11 @@ set -euo pipefail
 mode=$1 directory=$(realpath -m "$2") filter=${3:-}
 here=$(cd "$(dirname "$0")" && pwd)
 newest=${PRISM_TEST_AGENTS:-/opt/prism-test/agents}/bin/python
+
+# install_npm DIRECTORY PACKAGE...
+install_npm() {
+    PATH=/opt/prism-test/node/bin:$PATH npm install --prefix "$1" --ignore-scripts --no-audit --no-fund "${@:2}"
+}
 
 site_packages() { "$1" -c 'import sysconfig; print(sysconfig.get_path("purelib"))'; }
 
@@ -35,7 +40,11 @@ status=0
 while read -r -a line <&3; do
     packages=("${line[@]:1}")
     environment=$directory/$(printf %s "${packages[*]}" | tr -cs 'A-Za-z0-9.' -)
-    if [ "$mode" = install ]; then
+    if [ "$mode ${line[0]}" = "install typescript" ]; then
+        command=(install_npm "$environment" "${packages[@]}")
+    elif [ "${line[0]}" = typescript ]; then
+        command=(timeout 900 "$here/../../sdk/typescript/tools/check-ai" "$environment")
+    elif [ "$mode" = install ]; then
         command=(install_version "$environment" "${packages[@]}")
     else
         command=(test_version "$environment" "${line[0]}")

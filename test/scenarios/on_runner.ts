@@ -17,7 +17,7 @@ type Action =
   | { send: unknown; subject?: string }
   | { approve: string }
   | { deny: string }
-  | { resume: Decision }
+  | { resume: Decision & { skip_turn?: boolean } }
   | { kill: true }
   | { upgrade: true }
   | { cancel: true };
@@ -30,6 +30,7 @@ interface Scenario {
   result?: unknown;
   effects: Counts;
   distinct_keys?: number;
+  turns?: { body: unknown; state: string }[];
   streams?: Record<string, string>;
 }
 
@@ -58,7 +59,7 @@ async function act(runner: Runner, agent: TestAgent, code: Code, action: Action)
   } else if ("send" in action) agent.send(action.send, { subject: action.subject });
   else if ("approve" in action) await agent.approve({ comment: action.approve });
   else if ("deny" in action) await agent.deny({ comment: action.deny });
-  else if ("resume" in action) await agent.resume(action.resume);
+  else if ("resume" in action) await agent.resume({ ...action.resume, skipTurn: action.resume.skip_turn });
   else if ("cancel" in action) await agent.cancel();
   else await agent.replay("upgrade" in action ? code.upgraded : undefined);
 }
@@ -71,6 +72,7 @@ async function play(runner: Runner, scenario: Scenario, code: Code): Promise<voi
   else assert.deepEqual(await agent.result(), scenario.result);
   assert.deepEqual(effects().counts, scenario.effects);
   if (scenario.distinct_keys) assert.equal(effects().keys.size, scenario.distinct_keys);
+  if (scenario.turns) assert.deepEqual(agent.turns.map(({ body, state }) => ({ body, state })), scenario.turns);
   for (const [step, text] of Object.entries(scenario.streams ?? {})) assert.equal(agent.stream(step), text);
 }
 

@@ -26,8 +26,14 @@ const WORK = ["command", "job", "sweep", "call"];
 // The actions that could repeat the effect of a function that they replace.
 const EFFECTS = [...WORK, "send", "publish", "reply", "spawn", "cancel", "set"];
 
-/** Names an action. `extra` holds further fields of the `step` call. */
-export function actionCall(scope: Scope, kind: string, fields: object, options: WaitOptions, extra: { writes?: boolean } = {}): Call {
+/** Further fields of the `step` call. */
+export interface StepFields {
+  writes?: boolean;
+  turn?: true;
+}
+
+/** Names an action. */
+export function actionCall(scope: Scope, kind: string, fields: object, options: WaitOptions, extra: StepFields = {}): Call {
   const action = plain(fields, kind);
   const identity = scope.identify(kind, digest(action), options.name);
   const request = {

@@ -1,6 +1,7 @@
 // One execution of a step's function.
 
 import type { Connection } from "./connection.ts";
+import { type Duration, milliseconds } from "./duration.ts";
 import { UsageError, ignore } from "./errors.ts";
 import { type Recipient, nameOf } from "./recipient.ts";
 import type { Session } from "./session.ts";
@@ -9,6 +10,7 @@ import type { StepView, Usage } from "./wire.ts";
 
 // A character takes up to six bytes in JSON, so a whole stream may not fit in one request.
 const STREAM_PIECE_CHARS = 1 << 20;
+const RETRY_AFTER_MS_MAX = 86_400_000;
 
 /** The attempt that a step's function runs in. */
 export interface StepContext {
@@ -20,6 +22,8 @@ export interface StepContext {
   readonly effectKey: string;
   /** Aborts when the step times out or the program cancels it. Pass it to `fetch` and the like. */
   readonly signal: AbortSignal;
+  /** Set this before throwing, and the next attempt waits at least so long, up to 24 hours. */
+  retryAfter: Duration | undefined;
   /** Charges the agent's budget when the attempt ends, even if it fails. */
   reportUsage(usage: Usage): void;
   /** Appends to the step's live output. Calls keep their order, so they need not be awaited. */
@@ -44,6 +48,7 @@ export class Attempt implements StepContext {
   readonly nested = new Set<Promise<unknown>>();
   readonly #session: Session;
   #usage = { tokens: 0, cost: 0 };
+  #retryAfter: number | undefined;
   #ended = false;
   #streaming = Promise.resolve();
   #unstreamed = "";
@@ -55,6 +60,14 @@ export class Attempt implements StepContext {
     this.attempt = step.attempt;
     this.effectKey = step.effect_key;
     this.signal = signal;
+  }
+
+  get retryAfter(): number | undefined {
+    return this.#retryAfter;
+  }
+
+  set retryAfter(delay: Duration | undefined) {
+    this.#retryAfter = delay === undefined ? undefined : Math.min(milliseconds(delay), RETRY_AFTER_MS_MAX);
   }
 
   // These are fields, so that they can be destructured.

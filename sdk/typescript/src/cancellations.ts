@@ -43,8 +43,8 @@ export class Cancellations {
   }
 
   /** Forgets the names that a stash has dropped. */
-  forget(fiber: string): void {
-    for (const name of this.#names) if (name.startsWith(`${fiber}/`) && name !== `${fiber}/`) this.#names.delete(name);
+  forget(prefix: string): void {
+    for (const name of this.#names) if (name.startsWith(prefix) && name !== prefix) this.#names.delete(name);
   }
 
   discard(): void {

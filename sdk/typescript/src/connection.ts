@@ -3,13 +3,12 @@
 import { setTimeout as delay } from "node:timers/promises";
 
 import { ApiError, Cancelled, PrismError, Stopped, ignore } from "./errors.ts";
-import type { Response, Transport } from "./transport.ts";
+import { PROXY_STATUSES, type Response, type Transport, parseError } from "./transport.ts";
 import { VALUE_BYTES_MAX, parse } from "./values.ts";
 import { type StepView, isFinished, isWithdrawn } from "./wire.ts";
 
 const BODY_BYTES_MAX = VALUE_BYTES_MAX + (1 << 20);
 const POLL_INTERVAL_MIN_MS = 200;
-const PROXY_STATUSES = [429, 502, 503, 504];
 
 export class Connection {
   readonly #transport: Transport;
@@ -96,13 +95,5 @@ export class Connection {
       throw stopped;
     }
     if (!retryable) throw new ApiError(reason, message);
-  }
-}
-
-function parseError(text: string): { reason?: string; message?: string; retryable?: boolean } {
-  try {
-    return (JSON.parse(text) as object | null) ?? {};
-  } catch {
-    return {};
   }
 }

@@ -23,6 +23,8 @@ const REPLAYS_MAX = 64;
 
 export class Dispatcher {
   readonly waiters = new Set<Waiter>();
+  /** Counts the outcomes that code outside steps has got. */
+  delivered = 0;
   readonly #session: Session;
   readonly #outcomes: OutcomeQueue;
   readonly #unsent = new Set<Waiter>();
@@ -269,6 +271,7 @@ export class Dispatcher {
       this.waiters.add(waiter);
       this.#enqueue(waiter);
     } else {
+      if (waiter.ordered) this.delivered++;
       waiter.settle();
       this.wake();
     }

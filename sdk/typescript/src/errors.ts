@@ -26,8 +26,9 @@ export class ApiError extends PrismError {
   override name = "ApiError";
   readonly reason: string;
 
-  constructor(reason: string, message: string) {
-    super(`${message} (${reason})`);
+  /** `cause` is more specific than `reason`, if the server gave one. */
+  constructor(reason: string, message: string, cause?: string) {
+    super(`${message} (${reason})`, cause ? { cause } : undefined);
     this.reason = reason;
   }
 }
@@ -39,12 +40,15 @@ export class StepFailed extends PrismError {
   readonly code: string;
   /** The name of the error that failed the step, such as `RangeError`, or the code of a plain `Error`, such as `ENOENT`. */
   readonly kind: string | undefined;
+  /** The recorded error, without the step's name. */
+  readonly detail: string;
 
   constructor(step: string, code: string, message: string, kind?: string) {
     super(`step ${step} failed: ${message}`);
     this.step = step;
     this.code = code;
     this.kind = kind;
+    this.detail = message;
   }
 }
 

@@ -2,10 +2,11 @@
 
 import { actionCall } from "./action.ts";
 import type { Duration } from "./duration.ts";
-import { StepCancelled, StepTimeout, UsageError, ignore } from "./errors.ts";
+import { StepTimeout, UsageError, ignore } from "./errors.ts";
 import { type Pending, pending } from "./pending.ts";
-import { barrier, perform } from "./perform.ts";
+import { nextTurn, perform } from "./perform.ts";
 import { type Scope, currentScope } from "./scope.ts";
+import { commitStash } from "./stashes.ts";
 import { decode, encode } from "./values.ts";
 import { sleep } from "./work.ts";
 
@@ -39,55 +40,21 @@ export function fiber(name: string, initial: unknown, stashing?: (fiber: Fiber<u
   return pending(run(), () => !settled && cancelFiber(scope));
 }
 
-function open(scope: Scope, initial: unknown): Fiber<unknown> {
+/** Continues from the last stash of `scope`. `commit` sends the next one. */
+export function open<State>(scope: Scope, initial: State, commit = commitStash): Fiber<State> {
   const saved = scope.session.stashes.get(scope.path);
   scope.stash = saved?.number ?? 0;
   const handle = {
-    state: saved ? decode(saved.state) : initial,
-    stash: async (state: unknown) => {
-      handle.state = await stash(scope, state);
+    state: saved ? (decode(saved.state) as State) : initial,
+    stash: async (state: State) => {
+      const encoded = encode(state, `${scope.path || "root"}: state`);
+      await commit(scope, () => ({ state: encoded }));
+      // The retry of an enclosing step enters this fiber again in the same process.
+      scope.session.stashes.set(scope.path, { number: scope.stash, state: encoded });
+      handle.state = decode(encoded) as State;
     },
   };
   return handle;
-}
-
-async function stash(scope: Scope, state: unknown): Promise<unknown> {
-  const [caller, { session, path }] = [currentScope(), scope];
-  caller.checkCanSave("a stash");
-  if (caller.attempt !== scope.attempt) throw new UsageError(`a step cannot stash its fiber ${path}; stash after the step`);
-  const encoded = encode(state, `${path}: state`);
-  // A replay starts after the code that began these steps, so nothing would read their outcomes.
-  const unread = () => {
-    session.dispatcher.endTurn();
-    return [...session.dispatcher.waiters].filter(({ name, call }) => name.startsWith(`${path}/`) && call.scope.attempt === scope.attempt);
-  };
-  for (let active; (active = unread().find(({ call }) => call.kind !== "wait")); ) {
-    await active.settled.promise.catch(ignore);
-    await nextTurn(caller);
-  }
-  if (scope.stashing) throw new UsageError(`fiber ${path} is still stashing; await the stash before the next`);
-  for (const waiter of unread()) {
-    // A paused receive has no open step, and can resume after the stash.
-    if (waiter.paused) session.dispatcher.withdraw(waiter);
-    else session.dispatcher.cancel(waiter, new StepCancelled(waiter.name, "its fiber stashed"));
-  }
-  const saved = { number: scope.stash + 1, state: encoded };
-  scope.stashing = true;
-  try {
-    await barrier(caller, () => session.connection.send("stash", { fiber: path, ...saved }));
-  } finally {
-    scope.stashing = false;
-  }
-  scope.advance();
-  session.cancellations.forget(path);
-  for (const inner of session.stashes.keys()) if (inner.startsWith(`${path}/`)) session.stashes.delete(inner);
-  // The retry of an enclosing step enters this fiber again in the same process.
-  session.stashes.set(path, saved);
-  return decode(saved.state);
-}
-
-function nextTurn(scope: Scope): Promise<void> {
-  return barrier(scope, () => Promise.resolve());
 }
 
 function cancelFiber(scope: Scope): boolean {

@@ -55,6 +55,11 @@ export class History {
     while (this.hasGap(sequence)) this.#next++;
   }
 
+  /** Whether a recorded message has yet to be replayed. Unlike a gap, that is never skipped. */
+  hasUnreadMessage(): boolean {
+    return this.#expected.some(({ name }) => !this.#reached.has(name) && /(^|\/)receive:[^/]*$/.test(name));
+  }
+
   /** Whether an earlier process got further than this one. */
   isAhead(): boolean {
     return this.hasGap(Infinity) || [...this.open].some((name) => !this.#reached.has(name));

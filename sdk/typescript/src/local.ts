@@ -5,6 +5,7 @@ import { randomUUID } from "node:crypto";
 
 import { Attempt } from "./attempt.ts";
 import { demandFor, listenFor } from "./demand.ts";
+import { span } from "./duration.ts";
 import { ApiError, Cancelled, PermanentError, StepFailed, StepTimeout, UsageError, ValueError } from "./errors.ts";
 import { describe, ignore, kindOf } from "./errors.ts";
 import type { Scope, StepIdentity } from "./scope.ts";
@@ -26,7 +27,7 @@ export interface LocalWork {
   retryOn?: (error: unknown) => boolean;
 }
 
-type Outcome = { result: Json } | { error: { message: string; retry?: boolean; kind?: string; timed_out?: boolean } };
+type Outcome = { result: Json } | { error: { message: string; retry?: boolean; kind?: string; timed_out?: boolean; retry_after?: string } };
 
 /** Waits for `work` for at most `limit` milliseconds. */
 export async function within(limit: number, work: Promise<unknown>): Promise<void> {
@@ -124,12 +125,13 @@ export class LocalStep implements Call {
     return new Promise((resolve, reject) => listenFor(demandFor(waiter.settled.promise), () => result.then(resolve, reject)));
   }
 
-  #failure({ signal, attempt }: Attempt, error: unknown): Outcome {
+  #failure({ signal, attempt, retryAfter }: Attempt, error: unknown): Outcome {
     if (signal.reason instanceof StepTimeout) return { error: { message: describe(signal.reason), timed_out: true } };
     const interrupted = signal.aborted || error instanceof Cancelled;
     if (!interrupted) this.scope.session.environment.log(`attempt ${attempt} of step ${this.name} failed`, error);
     const kind = (error instanceof StepFailed ? error.kind : undefined) ?? kindOf(error);
-    return { error: { message: describe(error), kind, retry: interrupted || this.#mayRetry(error) } };
+    const delay = this.scope.session.hasTurns ? span(retryAfter) : undefined;
+    return { error: { message: describe(error), kind, retry: interrupted || this.#mayRetry(error), retry_after: delay } };
   }
 
   #mayRetry(error: unknown): boolean {

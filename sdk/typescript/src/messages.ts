@@ -1,6 +1,6 @@
 // Messages, calls, topics and timers.
 
-import { type ActionOptions, type WaitOptions, action, actionCall, unchanged } from "./action.ts";
+import { type ActionOptions, type StepFields, type WaitOptions, action, actionCall, unchanged } from "./action.ts";
 import { demandFor } from "./demand.ts";
 import { type Duration, span } from "./duration.ts";
 import { UsageError, ignore } from "./errors.ts";
@@ -34,11 +34,15 @@ export function send(to: Recipient, body: unknown, options: ActionOptions & { su
  * that awaits it has, it pauses until you await the loser again.
  */
 export function receive<Body = unknown>(options: WaitOptions & { subject?: string } = {}): Pending<Message<Body>> {
+  return receiveWith(options, {});
+}
+
+export function receiveWith<Body>(options: WaitOptions & { subject?: string }, fields: StepFields): Pending<Message<Body>> {
   const scope = currentScope();
   const { dispatcher } = scope.session;
   const { promise, resolve, reject } = Promise.withResolvers<Message<Body>>();
   const listen = () => {
-    const begun = begin(actionCall(scope, "receive", { subject: options.subject }, options));
+    const begun = begin(actionCall(scope, "receive", { subject: options.subject }, options, fields));
     outcomeOf(begun, unchanged as (result: Json) => never).then(resolve, reject);
     return begun;
   };

@@ -55,3 +55,8 @@ export function perform<T>(call: Call, decode: (result: Json) => T): Pending<T> 
 export async function barrier(scope: Scope, work: () => Promise<unknown>): Promise<void> {
   await begin({ kind: "barrier", scope, run: () => work().then(() => undefined) }).settled.promise;
 }
+
+/** Waits until the program has reacted to the last outcome. */
+export function nextTurn(scope: Scope): Promise<void> {
+  return barrier(scope, () => Promise.resolve());
+}

@@ -8,6 +8,8 @@ import { AsyncLocalStorage } from "node:async_hooks";
 import type { Attempt } from "./attempt.ts";
 import { UsageError } from "./errors.ts";
 import type { Session } from "./session.ts";
+import type { ActorState } from "./state.ts";
+import type { Turn } from "./turns.ts";
 import { digest } from "./values.ts";
 
 const LABEL_BYTES_MAX = 80;
@@ -30,6 +32,10 @@ export class Scope {
   /** The enclosing step with `writes: true`. */
   writer: string | undefined;
   cleanup: boolean;
+  /** The actor's turn that this code runs in. */
+  turn: (Turn & { state: ActorState }) | undefined;
+  /** The default for steps that do not set this option. */
+  onExhausted: "raise" | undefined;
   /** Whether this is the handler of a read-only call. */
   reading = false;
   cancelled = false;
@@ -45,6 +51,8 @@ export class Scope {
     this.attempt = parent?.attempt;
     this.writer = parent?.writer;
     this.cleanup = parent?.cleanup ?? false;
+    this.turn = parent?.turn;
+    this.onExhausted = parent?.onExhausted;
   }
 
   /** Makes this the current scope of `body` and of all that it starts. */
@@ -76,7 +84,13 @@ export class Scope {
     const repeat = (this.#repeats.get(key) ?? 0) + 1;
     this.#repeats.set(key, repeat);
     const name = `${segment(label)}${this.stash ? `@${this.stash}` : ""}${repeat > 1 ? `#${repeat}` : ""}`;
-    return this.path ? `${this.path}/${name}` : name;
+    this.session.claimed?.add(this.prefix + name);
+    return this.prefix + name;
+  }
+
+  /** The start of the names in this scope. */
+  get prefix(): string {
+    return this.path && `${this.path}/`;
   }
 
   /** Identifies a step by the digest of its input. Prism parks the agent if a `fixed` name gets another input. */
@@ -85,8 +99,8 @@ export class Scope {
   }
 
   /** Forgets the calls that a stash has dropped. */
-  advance(): void {
-    this.stash++;
+  advance(stash: number): void {
+    this.stash = stash;
     this.#repeats.clear();
     this.#cleanupScope = undefined;
   }

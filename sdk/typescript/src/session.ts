@@ -34,6 +34,8 @@ export class Session {
   readonly attempts = new Set<Promise<unknown>>();
   /** The `cleanup` blocks in progress. */
   readonly cleanups = new Set<{ path: string; ended: Promise<void> }>();
+  /** The names that `rootFiber` would keep. The first stash makes them useless. */
+  claimed: Set<string> | undefined = new Set();
   readonly #failure = Promise.withResolvers<never>();
 
   constructor(connection: Connection, started: StartReply, environment: Environment) {
@@ -46,6 +48,11 @@ export class Session {
     this.dispatcher = new Dispatcher(this);
     this.queries = new Queries(this);
     this.#failure.promise.catch(ignore);
+  }
+
+  /** Whether the cluster knows turns, stashes of changes and `retry_after`. */
+  get hasTurns(): boolean {
+    return this.started.features?.includes("turns") ?? false;
   }
 
   /** Fails the agent for an error that no code of the program can handle. */

@@ -6,7 +6,7 @@ import { UsageError } from "./errors.ts";
 import { LocalStep } from "./local.ts";
 import type { Pending } from "./pending.ts";
 import { define, defined, perform } from "./perform.ts";
-import { currentScope } from "./scope.ts";
+import { type Scope, currentScope } from "./scope.ts";
 import { decode, digest, encode, plain } from "./values.ts";
 
 // Prism masks secrets in the text before it keeps the first 200 bytes.
@@ -18,7 +18,7 @@ export interface StepOptions {
   onCrash?: "park" | "retry";
   /** Default: 3. */
   maxAttempts?: number;
-  /** After the last attempt, `park` the agent (default) or `raise` `StepFailed`. */
+  /** After the last attempt, `park` the agent or `raise` `StepFailed`. Default: `raise` in `onMessage`, and otherwise `park`. */
   onExhausted?: "park" | "raise";
   /** The delay between attempts. By default it starts at 0.5 seconds and doubles up to 30. */
   backoff?: { initial?: Duration; max?: Duration; factor?: number };
@@ -48,39 +48,55 @@ export function step<Args extends unknown[], Result>(
   if (typeof name !== "string" || !name || typeof body !== "function") {
     throw new UsageError('step takes a name and a function, as in step("fetch", async (url) => ...)');
   }
+  const record = recorder(name, options);
+  return (...args) => {
+    const scope = currentScope();
+    // An omitted argument and `undefined` are the same call.
+    const given = encode(args.slice(0, args.findLastIndex((arg) => arg !== undefined) + 1), `${name}: arguments`);
+    const preview = () => JSON.stringify(given).slice(1, -1);
+    return record(scope, { input: digest(given), preview }, () => body(...(decode(given) as Args)));
+  };
+}
+
+/** One call of a step. `input` is the digest that identifies it. */
+interface StepCall {
+  input: string;
+  preview: () => string;
+}
+
+type Recorder = <Result>(scope: Scope, call: StepCall, body: () => Result) => Pending<Awaited<Result>>;
+
+/** Checks a step's options, and returns a function that records its calls. */
+export function recorder(name: string, options: StepOptions): Recorder {
   const unknown = Object.keys(options).find((option) => !OPTIONS.includes(option));
   if (unknown) throw new UsageError(`step ${name} has no option ${unknown}; use one of ${OPTIONS.join(", ")}`);
-  const { backoff, timeout, retryOn, writes, preview = true, fixedName = false } = options;
+  const { backoff, timeout, retryOn, writes, onExhausted, preview = true, fixedName = false } = options;
   const timeoutMs = timeout === undefined ? undefined : milliseconds(timeout);
   const policy = {
     on_crash: options.onCrash,
     max_attempts: options.maxAttempts,
-    on_exhausted: options.onExhausted,
     backoff: backoff && { initial: span(backoff.initial), max: span(backoff.max), factor: backoff.factor },
     timeout: span(timeout),
   };
   // JSON would turn `Infinity` and `NaN` into null, which selects the default.
   plain({ maxAttempts: options.maxAttempts, backoff }, `${name}: options`);
   define(name, fixedName);
-  return (...args) => {
-    const scope = currentScope();
+  return (scope, call, body) => {
     if (writes) scope.checkCanSave(`step ${name}`);
-    // An omitted argument and `undefined` are the same call.
-    const given = encode(args.slice(0, args.findLastIndex((arg) => arg !== undefined) + 1), `${name}: arguments`);
-    const input = digest(given);
-    const identity = scope.identify(name, input, fixedName ? name : undefined);
+    const identity = scope.identify(name, call.input, fixedName ? name : undefined);
     const replayed = scope.session.history.sequences.has(identity.name);
     const request = {
       ...identity,
       ...policy,
-      input,
+      on_exhausted: onExhausted ?? scope.onExhausted,
+      input: call.input,
       // A replayed step need not wait for other writers.
       writes: replayed && writes ? false : writes,
-      preview: preview && !replayed ? JSON.stringify(given).slice(1, -1).slice(0, PREVIEW_CHARS).toWellFormed() : "",
+      preview: preview && !replayed ? call.preview().slice(0, PREVIEW_CHARS).toWellFormed() : "",
       defined: defined(scope, identity.name),
     };
-    const run = async () => encode(await body(...(decode(given) as Args)), "result");
-    return perform(new LocalStep(scope, { request, body: run, timeoutMs, retryOn }), (result) => decode(result) as Awaited<Result>);
+    const run = async () => encode(await body(), "result");
+    return perform(new LocalStep(scope, { request, body: run, timeoutMs, retryOn }), (result) => decode(result) as never);
   };
 }
 

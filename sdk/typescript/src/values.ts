@@ -16,8 +16,14 @@ const DEPTH_MAX = 90;
 export const VALUE_BYTES_MAX = 16 << 20;
 
 /** Returns JSON from which `decode` rebuilds the value. */
-export function encode(value: unknown, path: string): Json {
-  return new Encoder(true).value(value, path, 0);
+export function encode(value: unknown, path: string, depth = 0): Json {
+  return new Encoder(true).value(value, path, depth);
+}
+
+/** Whether `encode` turns a value into an object with the same keys. */
+export function isPlainRecord(value: unknown): value is object {
+  if (typeof value !== "object" || value === null || Object.getPrototypeOf(value) !== Object.prototype) return false;
+  return Reflect.ownKeys(value).every((key) => typeof key === "string" && key !== TAG && key.isWellFormed());
 }
 
 /** Returns a copy of a value that must be JSON already. `undefined` becomes `null`. */

@@ -38,6 +38,9 @@ export interface StartReply {
   queries?: string[];
 }
 
+/** How an actor's turn ended. */
+export type TurnOutcome = { result: Json } | { error: { message: string; kind: string } };
+
 export interface Usage {
   tokens?: number;
   cost?: number;

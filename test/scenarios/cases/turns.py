@@ -33,13 +33,13 @@ class OldChat(prism.Actor):
         return f"{answer} {len(self.history)}"
 
     @prism.on_message
-    def chat(self, text: str) -> str:
+    def onMessage(self, text: str) -> str:
         return self.answer("brief", text)
 
 
 class NewChat(OldChat):
     @prism.on_message
-    def chat(self, text: str) -> str:
+    def onMessage(self, text: str) -> str:
         answer = self.answer("kind", text)
         notify(answer)
         return answer

@@ -7,12 +7,13 @@ import type { Program } from "../agents.ts";
 import { transact } from "../directory.ts";
 import { type Duration, milliseconds } from "../duration.ts";
 import { UsageError } from "../errors.ts";
-import { decode, encode, plain } from "../values.ts";
+import { decode, plain } from "../values.ts";
 import { type StepState, resultOf } from "../wire.ts";
 import { answerApproval } from "./actions.ts";
 import type { Clock } from "./clock.ts";
 import { AgentFailed, Stuck } from "./errors.ts";
-import { type AgentRecord, type AgentState, type Outcome, lastLabel } from "./records.ts";
+import { type AgentRecord, type AgentState, type Outcome, type RecordedTurn, lastLabel } from "./records.ts";
+import { type Decision, resume } from "./resume.ts";
 import { type World, failure } from "./world.ts";
 
 /** A step in the journal. */
@@ -32,14 +33,6 @@ export interface OpenApproval {
   id: string;
   prompt: string;
   details: unknown;
-}
-
-/** An operator's decision, as for `prismctl agent resume`. */
-export interface Decision {
-  retry?: boolean;
-  fail?: boolean;
-  result?: unknown;
-  acceptDivergence?: boolean;
 }
 
 /** The result of each method of an actor's handle. Other names give `unknown`. */
@@ -103,6 +96,11 @@ export class TestAgent<Output = unknown, Results extends Record<string, unknown>
       ...{ name, label: lastLabel(name), kind, state, attempt, error: error?.message },
       result: kind === "local" && result !== undefined ? decode(result) : result,
     }));
+  }
+
+  /** An actor's finished turns, oldest first. */
+  get turns(): RecordedTurn[] {
+    return structuredClone(this.#record.turns);
   }
 
   get approvals(): OpenApproval[] {
@@ -177,37 +175,23 @@ export class TestAgent<Output = unknown, Results extends Record<string, unknown>
     return this.#change(() => this.#world.cancel(this.#record));
   }
 
-  /** Kills the process and starts another. With `upgrade`, that runs new code. A divergence parks the agent. */
+  /**
+   * Kills the process and starts another. With `upgrade`, that runs new code. A divergence parks the agent.
+   * An upgrade waits for the end of an actor's open turn, unless the program has parked or failed the agent.
+   */
   replay(upgrade?: Program<never, unknown, unknown>): Promise<void> {
     return this.#change(() => {
       if (this.state === "COMPLETED" || this.state === "CANCELLED") {
         throw new UsageError(`agent ${this.name} is ${this.state}; replay it while it waits, or set the runner's replayAlways`);
       }
-      this.#record.run?.kill();
-      if (upgrade) Object.assign(this.#record, { entry: upgrade.entry, epoch: this.#record.epoch + 1 });
+      if (upgrade) this.#record.upgrade = upgrade.entry;
+      else this.#record.run?.kill();
     });
   }
 
   /** Resumes a parked or failed agent. */
   resume(decision: Decision = {}): Promise<void> {
-    const [world, record] = [this.#world, this.#record];
-    return this.#change(() => {
-      if (this.state !== "PARKED" && this.state !== "FAILED") {
-        throw new UsageError(`agent ${this.name} is ${this.state}, not parked or failed`);
-      }
-      if (this.reason === "unknown_outcome" && !decision.retry && !decision.fail && !("result" in decision)) {
-        throw new UsageError(`${this.error}; resume with retry, result or fail`);
-      }
-      for (const step of record.steps.values()) {
-        step.skippable ||= decision.acceptDivergence === true;
-        if (!step.blocked) continue;
-        if ("result" in decision) world.conclude(record, step, { result: encode(decision.result, "result") });
-        else if (!decision.fail) Object.assign(step, { state: "RETRYING", usedAttempts: 0, identity: undefined, finished: undefined });
-        else if (step.state !== "FAILED") world.conclude(record, step, failure("step_failed", "an operator failed this step"));
-        step.blocked = undefined;
-      }
-      Object.assign(record, { state: "WAITING", reason: undefined, error: undefined, cause: undefined });
-    });
+    return this.#change(() => resume(this.#world, this.#record, decision));
   }
 
   async #change(action: () => void): Promise<void> {

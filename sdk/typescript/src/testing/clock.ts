@@ -6,6 +6,7 @@ import { timeOut } from "./actions.ts";
 import { Stuck } from "./errors.ts";
 import type { AgentRecord } from "./records.ts";
 import { Run } from "./run.ts";
+import { applyUpgrade } from "./turns.ts";
 import type { World } from "./world.ts";
 
 export class Clock {
@@ -50,6 +51,7 @@ export class Clock {
   }
 
   #serve(agent: AgentRecord): void {
+    applyUpgrade(agent);
     if (agent.finished || agent.state === "PARKED") agent.run?.kill();
     else (agent.run ?? new Run(this.#world, agent)).serve();
   }
@@ -58,7 +60,9 @@ export class Clock {
     const held = [...(agent.run?.requests ?? [])].find(({ conflict }) => conflict);
     if (!held) return false;
     const { name = held.call } = held.body as { name?: string };
-    this.#world.park(agent, "diverged", `the program requested ${name}, but the journal has ${held.conflict?.name}`);
+    const added = `an upgrade added step ${name}, which would run for messages that were already handled`;
+    this.#world.park(agent, "diverged", held.added ? added : `the program requested ${name}, but the journal has ${held.conflict?.name}`);
+    agent.addedStep = held.added ? name : undefined;
     return true;
   }
 

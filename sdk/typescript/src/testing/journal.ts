@@ -6,17 +6,23 @@ import { ancestors } from "../history.ts";
 import { type Json, digest } from "../values.ts";
 import { type StepView, type Usage, isFinished, isWithdrawn } from "../wire.ts";
 import { ACTIONS, performAction } from "./actions.ts";
-import { type ActionFields, type AgentRecord, Refusal, type StepRecord, type StepRequest, hasOutcome } from "./records.ts";
+import { type ActionFields, type AgentRecord, Refusal, type StepRecord, type StepRequest, hasOutcome, shapeOf } from "./records.ts";
 import { type World, failure, length } from "./world.ts";
 
-const STEPS_MAX = 10_000;
 const TIMEOUT_GRACE_MS = 2000;
+const SKIPPED_RESULTS: Record<string, Json> = {
+  send: { id: "" },
+  publish: { delivered: 0 },
+  reply: { delivered: false },
+  get: { ok: false, version: 0, value: null },
+  set: { ok: false, version: 0, value: null },
+};
 
 export interface FinishRequest {
   name: string;
   effect_key: string;
   result?: Json;
-  error?: { message: string; retry?: boolean; kind?: string; timed_out?: boolean };
+  error?: { message: string; retry?: boolean; kind?: string; timed_out?: boolean; retry_after?: string };
   usage?: Usage;
   set?: ActionFields[];
   send?: ActionFields[];
@@ -36,8 +42,8 @@ export function isBelowWithdrawn({ steps }: AgentRecord, name: string): boolean 
 }
 
 function record(world: World, agent: AgentRecord, request: StepRequest): StepRecord {
-  if (agent.steps.size >= STEPS_MAX) {
-    throw new Refusal("journal_full", `agent ${agent.name} has ${STEPS_MAX} steps in its journal; call stash to drop finished steps`);
+  if (agent.steps.size >= agent.stepsMax) {
+    throw new Refusal("journal_full", `agent ${agent.name} has ${agent.stepsMax} steps in its journal; add a stash to its loop`);
   }
   if (Buffer.byteLength(request.name) > 256) throw new Refusal("invalid", `invalid step name ${request.name}: use up to 256 bytes`);
   const step: StepRecord = {
@@ -49,8 +55,13 @@ function record(world: World, agent: AgentRecord, request: StepRequest): StepRec
   return step;
 }
 
-/** Returns the step once the program can use it. `patch` is the result for a new patch marker. */
-export function begin(world: World, agent: AgentRecord, request: StepRequest, patch: boolean): StepRecord | undefined {
+/** Returns the result of an added step that an operator has skipped. By default it says that nothing happened. */
+export function skippedResult(agent: AgentRecord, request: StepRequest): Json {
+  return agent.skipped.get(shapeOf(request.name)) ?? SKIPPED_RESULTS[kindOf(request)] ?? null;
+}
+
+/** Returns the step once the program can use it. A new step with a `preset` result does not run. */
+export function begin(world: World, agent: AgentRecord, request: StepRequest, preset: Json | undefined): StepRecord | undefined {
   let step = agent.steps.get(request.name);
   const fiber = request.name.slice(0, Math.max(0, request.name.lastIndexOf("/")));
   if (!step && request.stash !== (agent.stashes.get(fiber)?.number ?? 0)) throw new Refusal("conflict", "a stash dropped the step");
@@ -69,7 +80,7 @@ export function begin(world: World, agent: AgentRecord, request: StepRequest, pa
   step ??= record(world, agent, request);
   Object.assign(step, { request, action: actionOf(request), identity, attempt: step.attempt + 1, error: undefined, stream: "" });
   step.usedAttempts++;
-  if (request.patch) world.conclude(agent, step, { result: patch });
+  if (preset !== undefined) world.conclude(agent, step, { result: preset });
   else if (step.kind !== "local") performAction(world, agent, step);
   else Object.assign(step, { state: "RUNNING", due: request.timeout && world.now + length(request.timeout) + TIMEOUT_GRACE_MS });
   return step.state === "RUNNING" || hasOutcome(step) ? step : undefined;
@@ -101,19 +112,19 @@ export function finish(world: World, agent: AgentRecord, request: FinishRequest)
     const recorded = error && { code: error.timed_out ? "timeout" : "step_failed", message: error.message, kind: error.kind };
     if (!recorded) world.conclude(agent, step, { result: request.result ?? null });
     else if (error.retry === false) world.conclude(agent, step, { error: recorded });
-    else failAttempt(world, agent, step, recorded);
+    else failAttempt(world, agent, step, recorded, length(error.retry_after ?? 0));
   }
   charge(agent, request.usage);
   return step;
 }
 
 /** Handles an attempt that failed, timed out or was `lost` with its process. */
-export function failAttempt(world: World, agent: AgentRecord, step: StepRecord, error: NonNullable<StepView["error"]>): void {
+export function failAttempt(world: World, agent: AgentRecord, step: StepRecord, error: NonNullable<StepView["error"]>, delayMin = 0): void {
   const { on_crash, on_exhausted, max_attempts = 3, backoff: { initial = "500ms", max = "30s", factor = 2 } = {} } = step.request;
   const mayRepeat = error.code === "step_failed" || on_crash === "retry";
   if (mayRepeat && step.usedAttempts < max_attempts) {
     const delay = Math.min(length(initial) * factor ** (step.usedAttempts - 1), Math.max(length(max), length(initial)));
-    Object.assign(step, { state: "RETRYING", error, due: error.code === "lost" ? undefined : world.now + delay });
+    Object.assign(step, { state: "RETRYING", error, due: error.code === "lost" ? undefined : world.now + Math.max(delay, delayMin) });
   } else if (on_exhausted === "raise" && (mayRepeat || error.code === "timeout")) {
     world.conclude(agent, step, { error });
   } else {
@@ -124,7 +135,7 @@ export function failAttempt(world: World, agent: AgentRecord, step: StepRecord, 
   }
 }
 
-function withdraw(world: World, agent: AgentRecord, step: StepRecord): void {
+export function withdraw(world: World, agent: AgentRecord, step: StepRecord): void {
   if (step.state === "CANCELLED") return;
   const { message } = step;
   if (message && (!message.call || world.calls.has(message.call))) agent.mailbox.push(message);
@@ -143,15 +154,4 @@ export function cancelSteps(world: World, agent: AgentRecord, names: string[]): 
   }
   agent.mailbox.sort((a, b) => Number(a.id) - Number(b.id));
   world.deliver(agent);
-}
-
-export function stash(agent: AgentRecord, fiber: string, number: number, state: Json): void {
-  const prefix = `${fiber}/`;
-  for (const step of agent.steps.values()) {
-    if (!step.name.startsWith(prefix) || step.name === prefix) continue;
-    if (hasOutcome(step)) agent.steps.delete(step.name);
-    else step.skippable = true;
-  }
-  for (const inner of agent.stashes.keys()) if (inner.startsWith(prefix)) agent.stashes.delete(inner);
-  agent.stashes.set(fiber, { number, state });
 }

@@ -5,6 +5,8 @@ import type { Json } from "../values.ts";
 import { type Stash, type StepView, isFinished } from "../wire.ts";
 import type { Run } from "./run.ts";
 
+const STEPS_MAX = 10_000;
+
 export type AgentState = "WAITING" | "PARKED" | "CANCELLING" | "COMPLETED" | "FAILED" | "CANCELLED";
 
 /** An error response of the program API. */
@@ -58,6 +60,18 @@ export interface StepRequest {
   writes?: boolean;
   skippable?: boolean;
   patch?: boolean;
+  turn?: boolean;
+}
+
+/** A finished turn of an actor. */
+export interface RecordedTurn {
+  number: number;
+  state: "COMPLETED" | "FAILED";
+  body: unknown;
+  result: unknown;
+  error: string | undefined;
+  /** The labels of its steps. */
+  steps: string[];
 }
 
 export interface Mail {
@@ -98,7 +112,17 @@ export class AgentRecord {
   readonly timers = new Map<string, { every: number; due: number }>();
   readonly usage = { tokens: 0, cost: 0 };
   readonly logs: string[] = [];
+  readonly turns: RecordedTurn[] = [];
+  /** The results of the added steps that an operator has skipped, by their shapes. */
+  readonly skipped = new Map<string, Json | undefined>();
   entry: Entry;
+  /** The next code, until the open turn ends. */
+  upgrade: Entry | undefined;
+  /** The `receive` whose message starts the current or next turn. */
+  turnStep: StepRecord | undefined;
+  /** The step that an upgrade added to an old turn, if it parked the agent. */
+  addedStep: string | undefined;
+  stepsMax = STEPS_MAX;
   type: string | undefined;
   key: string | undefined;
   mailbox: Mail[] = [];
@@ -132,6 +156,11 @@ export class AgentRecord {
     return this.state === "COMPLETED" || this.state === "FAILED" || this.state === "CANCELLED";
   }
 
+  /** A failed agent keeps its mail until it is resumed. */
+  get takesMail(): boolean {
+    return !this.finished || (this.state === "FAILED" && (this.parent?.takesMail ?? true));
+  }
+
   /** The steps of one kind that wait, oldest first. */
   waiting(kind: string): StepRecord[] {
     return [...this.steps.values()].filter((step) => step.kind === kind && step.state === "WAITING");
@@ -145,6 +174,11 @@ export function hasOutcome(step: StepRecord): boolean {
 /** Returns `LABEL` of `LABEL:DIGEST@STASH#REPEAT+RENEWAL`. */
 export function labelOf(segment: string): string {
   return segment.replace(/(:[0-9a-f]{8,})?(@\d+)?(#\d+)?(\+\d+)?$/, "");
+}
+
+/** Returns the labels of all segments of a name. */
+export function shapeOf(name: string): string {
+  return name.split("/").map(labelOf).join("/");
 }
 
 export function lastLabel(name: string): string {

@@ -2,11 +2,7 @@
 
 import { ancestors } from "../history.ts";
 import { isBelowWithdrawn } from "./journal.ts";
-import { type AgentRecord, type StepRecord, type StepRequest, labelOf } from "./records.ts";
-
-function shape(name: string): string {
-  return name.split("/").map(labelOf).join("/");
-}
+import { type AgentRecord, type StepRecord, type StepRequest, shapeOf } from "./records.ts";
 
 export class Replay {
   readonly #agent: AgentRecord;
@@ -14,6 +10,7 @@ export class Replay {
   readonly #unvisited = new Map<string, StepRecord>();
   /** The steps that mark the end of the history. */
   readonly #last: Set<StepRecord>;
+  #hasReceived = false;
 
   constructor(agent: AgentRecord) {
     this.#agent = agent;
@@ -29,6 +26,7 @@ export class Replay {
 
   /** Marks a step as requested, or the steps of a fiber whose name ends with a slash. */
   visit(name: string): void {
+    this.#hasReceived ||= this.#unvisited.get(name)?.message !== undefined;
     this.#unvisited.delete(name);
     if (name.endsWith("/")) for (const inner of this.#unvisited.keys()) if (inner.startsWith(name)) this.#unvisited.delete(inner);
   }
@@ -53,17 +51,29 @@ export class Replay {
     return this.#find((step) => step.epoch < this.#agent.epoch && isAhead(step)) !== undefined;
   }
 
+  /** Whether a step is not new, has no effect, or is free to leave the recorded path. */
+  #isExempt({ name, patch }: StepRequest): boolean {
+    const { steps } = this.#agent;
+    const isNested = [...ancestors(name)].some((outer) => steps.get(outer)?.state === "RUNNING");
+    return this.#unvisited.size === 0 || steps.has(name) || isNested || patch === true;
+  }
+
+  /** Returns the recorded `receive` before which a new step would run for a message that was already handled. */
+  addedBefore(request: StepRequest): StepRecord | undefined {
+    if (!this.#hasReceived || request.skippable || request.cleanup || this.#isExempt(request)) return undefined;
+    return isBelowWithdrawn(this.#agent, request.name) ? undefined : this.#find((step) => step.kind === "receive");
+  }
+
   /** Returns a recorded step whose effect a new step might repeat or replace. */
   stepConflict(request: StepRequest): StepRecord | undefined {
-    const { steps } = this.#agent;
-    const isNested = [...ancestors(request.name)].some((outer) => steps.get(outer)?.state === "RUNNING");
-    if (this.#unvisited.size === 0 || steps.has(request.name) || isNested || request.patch) return undefined;
+    if (this.#isExempt(request)) return undefined;
     const takesMessage = "receive" in request && !this.#isCaughtUp();
-    return this.#find((step) => shape(step.name) === shape(request.name) || (takesMessage && step.kind === "receive")) ?? this.strict();
+    const shape = shapeOf(request.name);
+    return this.#find((step) => shapeOf(step.name) === shape || (takesMessage && step.kind === "receive")) ?? this.strict();
   }
 
   /** Returns a recorded step that a stash would drop before the run has replayed it. */
   stashConflict(fiber: string): StepRecord | undefined {
-    return this.#isCaughtUp() ? undefined : this.#find((step) => step.name.startsWith(`${fiber}/`));
+    return this.#isCaughtUp() ? undefined : this.#find((step) => step.name.startsWith(fiber && `${fiber}/`));
   }
 }

@@ -9,9 +9,11 @@ import type { Response, Transport } from "../transport.ts";
 import type { Json } from "../values.ts";
 import { type StartReply, type StepView, type Usage, isFinished, isWithdrawn } from "../wire.ts";
 import { replyOutcome } from "./actions.ts";
-import { type FinishRequest, begin, cancelSteps, charge, failAttempt, finish, openWriter, stash } from "./journal.ts";
-import { type ActionFields, type AgentRecord, Refusal, type StepRecord, type StepRequest, hasOutcome, lastLabel } from "./records.ts";
+import { type FinishRequest, begin, cancelSteps, charge, failAttempt, finish, openWriter, skippedResult } from "./journal.ts";
+import { type ActionFields, type AgentRecord, Refusal, type StepRecord, type StepRequest } from "./records.ts";
+import { hasOutcome, lastLabel, shapeOf } from "./records.ts";
 import { Replay } from "./replay.ts";
+import { type StashRequest, applyUpgrade, stash } from "./turns.ts";
 import type { CrashPoint, World } from "./world.ts";
 
 interface Request {
@@ -20,7 +22,11 @@ interface Request {
   respond: (response: Response) => void;
   /** The recorded step that holds it up. */
   conflict?: StepRecord;
+  /** Whether it only adds a step to an old turn. */
+  added?: boolean;
 }
+
+const FEATURES = ["replay", "queries", "turns"];
 
 function view({ name, kind, state, attempt, effect_key, result, error, started, finished, sequence }: StepRecord): StepView {
   return { name, kind, state, attempt, effect_key, result, error, started, finished, sequence };
@@ -104,11 +110,14 @@ export class Run implements Transport {
 
   #answer(request: Request): object | undefined {
     const body = request.body as never;
-    request.conflict = this.#conflict(request.call, body);
+    const conflict = this.#conflict(request.call, body);
+    const addedBefore = request.call === "step" && !conflict ? this.#replay.addedBefore(body) : undefined;
+    const isSkipped = addedBefore !== undefined && this.#agent.skipped.has(shapeOf((body as StepRequest).name));
+    Object.assign(request, { conflict: isSkipped ? undefined : (conflict ?? addedBefore), added: addedBefore !== undefined });
     if (request.conflict) return undefined;
     const calls: Record<string, (body: never) => object | undefined> = {
       start: () => this.#started(),
-      step: (step: StepRequest) => this.#step(step),
+      step: (step: StepRequest) => this.#step(step, isSkipped),
       finish: (outcome: FinishRequest) => this.#finish(outcome),
       wait: ({ steps }: { steps: string[] }) => this.#peek(steps),
       cancel_steps: ({ steps = [], fiber, usage }: { steps?: string[]; fiber?: string; usage?: Usage }) => {
@@ -118,11 +127,11 @@ export class Run implements Transport {
         charge(this.#agent, usage);
         return this.#save() ?? {};
       },
-      stash: ({ fiber, number, state }: { fiber: string; number: number; state: Json }) => {
+      stash: (fields: StashRequest) => {
         if (!this.#save()) return undefined;
-        this.#replay.visit(`${fiber}/`);
-        stash(this.#agent, fiber, number, state);
-        return { number };
+        this.#replay.visit(`${fields.fiber}/`);
+        stash(this.#world, this.#agent, fields);
+        return applyUpgrade(this.#agent) ? undefined : { number: fields.number };
       },
       checkpoint: () => this.#save(),
       stream: ({ step, text }: { step: string; text: string }) => {
@@ -155,7 +164,7 @@ export class Run implements Transport {
       .map((step) => ({ name: step.name, sequence: step.sequence ?? 0, cancelled: isWithdrawn(step), skippable: step.skippable }))
       .sort((a, b) => a.sequence - b.sequence);
     return {
-      ...{ name, namespace: "default", fence, input, cancelled: state === "CANCELLING", features: ["replay", "queries"], queries },
+      ...{ name, namespace: "default", fence, input, cancelled: state === "CANCELLING", features: FEATURES, queries },
       ...{ history, stashes: Object.fromEntries(stashes), open_steps: steps.filter((step) => !hasOutcome(step)).map(view) },
     };
   }
@@ -169,9 +178,11 @@ export class Run implements Transport {
     return true;
   }
 
-  #step(request: StepRequest): StepView | undefined {
+  #step(request: StepRequest, isSkipped: boolean): StepView | undefined {
     if (!this.#agent.steps.has(request.name) && this.#crashes(request.name, "before")) return undefined;
-    const step = begin(this.#world, this.#agent, request, !request.patch || !this.#replay.hasOlderHistory(request.name));
+    const patch = request.patch ? !this.#replay.hasOlderHistory(request.name) : undefined;
+    const step = begin(this.#world, this.#agent, request, isSkipped ? skippedResult(this.#agent, request) : patch);
+    if (request.turn) this.#agent.turnStep = this.#agent.steps.get(request.name);
     return step && this.#hand(step);
   }
 

@@ -63,13 +63,15 @@ export class World {
   }
 
   /** Refuses a message that `post` would refuse, so that a commit of several is all or nothing. */
-  checkCanReceive(to: AgentRecord): void {
-    if (to.finished) throw new Refusal("wrong_state", `agent ${to.name} is ${to.state} and cannot receive messages`);
+  checkCanReceive(to: AgentRecord, isCall = false): void {
+    if (isCall ? to.finished : !to.takesMail) {
+      throw new Refusal("wrong_state", `agent ${to.name} is ${to.state} and cannot receive messages`);
+    }
     if (to.mailbox.length >= MAILBOX_MAX) throw new Refusal("mailbox_full", `agent ${to.name} has ${MAILBOX_MAX} unread messages`);
   }
 
   post(to: AgentRecord, mail: Omit<Mail, "id">): string {
-    this.checkCanReceive(to);
+    this.checkCanReceive(to, mail.call !== undefined);
     const id = String(++to.sequence);
     to.mailbox.push({ id, ...mail });
     this.deliver(to);
@@ -89,7 +91,7 @@ export class World {
   }
 
   publish(from: string | null, topic: string, body: Json): number {
-    const subscribers = [...this.agents.values()].filter((agent) => agent.topics.has(topic) && !agent.finished);
+    const subscribers = [...this.agents.values()].filter((agent) => agent.topics.has(topic) && agent.takesMail);
     for (const to of subscribers) this.checkCanReceive(to);
     for (const to of subscribers) this.post(to, { from, subject: topic, body });
     return subscribers.length;

@@ -1,0 +1,93 @@
+// One call of the library, such as `generateText`, whose steps share a fiber.
+
+import { createHash } from "node:crypto";
+
+import type { Attempt } from "../attempt.ts";
+import { UsageError } from "../errors.ts";
+import { define } from "../perform.ts";
+import { type Scope, currentScope } from "../scope.ts";
+import { recorder } from "../steps.ts";
+import { digest } from "../values.ts";
+import { RequestFailure, rebuiltRequestError, retryAfter } from "./failures.ts";
+
+// With the default backoff, these attempts span two minutes.
+const ATTEMPTS = 10;
+
+// Otherwise Prism would take these for removed functions until their first call.
+for (const label of ["model", "download"]) define(label, false);
+
+/** The options that the adapter reads. Their types differ between versions of the library. */
+export interface CallOptions {
+  prompt?: unknown;
+  messages?: unknown;
+  maxRetries?: number;
+  [option: string]: unknown;
+}
+
+export interface Request<Result> {
+  label: "model" | "download";
+  preview: string;
+  /** The caller's signal, after whose abort no attempt follows. */
+  signal: AbortSignal | undefined;
+  send: (attempt: Attempt, signal: AbortSignal) => PromiseLike<Result>;
+}
+
+export class Run {
+  readonly scope: Scope;
+  maxRetries: number | undefined;
+  /** An error that must reach the program, although the library would continue after it. */
+  failure: { error: unknown } | undefined;
+  #ids = 0;
+
+  /** The fiber is named after the input, so that parallel calls find their own steps in whatever order they start. */
+  constructor(label: string, options: CallOptions) {
+    const parent = currentScope();
+    const input = digest(JSON.stringify(inputOf(options), hashingBytes));
+    this.scope = parent.child(parent.identify(label, input).name);
+  }
+
+  throwIfFailed(): void {
+    if (this.failure) throw this.failure.error;
+  }
+
+  /** Returns an ID that is the same in a replay. */
+  readonly generateId = (): string => {
+    const { namespace, name } = this.scope.session.started;
+    return `aitxt-${digest([namespace, name, this.scope.path, this.#ids++]).slice(0, 24)}`;
+  };
+
+  /** Sends a request in a step, whose attempts replace the library's retries. */
+  async request<Result>({ label, preview, signal, send }: Request<Result>): Promise<Result> {
+    this.throwIfFailed();
+    const { maxRetries = ATTEMPTS - 1 } = this;
+    if (!Number.isSafeInteger(maxRetries) || maxRetries < 0) throw new UsageError(`invalid maxRetries ${maxRetries}; use a count from 0`);
+    const retryOn = (error: unknown) => error instanceof RequestFailure && error.transient;
+    const record = recorder(label, { onCrash: "retry", writes: false, maxAttempts: maxRetries + 1, retryOn });
+    const body = async () => {
+      const attempt = currentScope().attempt as Attempt;
+      try {
+        return await send(attempt, signal ? AbortSignal.any([signal, attempt.signal]) : attempt.signal);
+      } catch (error) {
+        attempt.retryAfter = retryAfter(error);
+        throw new RequestFailure(error, signal?.aborted ?? false);
+      }
+    };
+    try {
+      // The request is not part of the name, because instructions often contain the time.
+      return await record(this.scope, { input: digest(label), preview: () => preview }, body);
+    } catch (error) {
+      throw rebuiltRequestError(error);
+    }
+  }
+}
+
+/** Selects the last user message, whose size does not grow with the conversation. */
+function inputOf({ prompt, messages = prompt, value, values, query }: CallOptions): unknown {
+  if (!Array.isArray(messages)) return [messages, value, values, query];
+  return (messages as { role?: string; content?: unknown }[]).findLast((message) => message.role === "user")?.content ?? null;
+}
+
+function hashingBytes(this: Record<string, unknown>, key: string, json: unknown): unknown {
+  const value = this[key] instanceof ArrayBuffer ? new Uint8Array(this[key]) : this[key];
+  return value instanceof Uint8Array ? createHash("sha256").update(value).digest("hex") : json;
+}

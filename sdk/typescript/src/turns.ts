@@ -1,0 +1,132 @@
+// Serves an actor's messages and calls. Each is a turn, whose end commits the reply and the state.
+
+import { ApiError, Cancelled, UsageError, ValueError, causes, describe, kindOf } from "./errors.ts";
+import { type Message, receiveWith, reply, replyError } from "./messages.ts";
+import { query, read } from "./queries.ts";
+import { type Scope, currentScope, readingScope } from "./scope.ts";
+import { commitStash, openWork } from "./stashes.ts";
+import { ActorState, type StateUpdate } from "./state.ts";
+import { type Json, decode, encode, plain } from "./values.ts";
+import type { TurnOutcome } from "./wire.ts";
+
+// Journals hold this name.
+const FIBER = "calls";
+
+/** A turn in progress. */
+export interface Turn {
+  /** Counts the actor's turns from 1. */
+  readonly number: number;
+  /** The message or call that started the turn, with its subject and sender. */
+  readonly message: Message;
+}
+
+/** Returns the turn that the calling code runs in. */
+export function currentTurn(): Turn {
+  const { turn } = readingScope();
+  if (!turn) throw new UsageError("no turn is in progress; call this from a method of an actor");
+  return { number: turn.number, message: turn.message };
+}
+
+export type Method = (state: never, body: never) => unknown;
+
+export interface ActorCode {
+  writers: Record<string, Method>;
+  readers: Record<string, Method>;
+  onMessage: Method | undefined;
+}
+
+export class TurnLoop {
+  readonly #scope: Scope;
+  readonly #state: ActorState;
+  readonly #methods: Map<string, Method>;
+  readonly #onMessage: Method | undefined;
+
+  constructor(initial: object, { writers, readers, onMessage }: ActorCode) {
+    const parent = currentScope();
+    const { session } = parent;
+    this.#scope = parent.child(parent.claim(FIBER));
+    const saved = session.stashes.get(this.#scope.path);
+    this.#scope.stash = saved?.number ?? 0;
+    this.#state = new ActorState(initial, saved?.state);
+    this.#methods = new Map(Object.entries(writers));
+    this.#onMessage = onMessage;
+    for (const [name, method] of Object.entries(readers)) {
+      const handler = (body: unknown) => method(decode(encode(this.#state.value, "state")) as never, (body ?? undefined) as never);
+      query(name, handler);
+      // A call that arrived before the method was declared read-only is an ordinary message.
+      this.#methods.set(name, (_, body) => read(session, () => handler(body)));
+    }
+  }
+
+  /** Serves messages until the agent is cancelled. */
+  run(): Promise<never> {
+    const scope = this.#scope;
+    return scope.enter(async () => {
+      for (;;) await this.#serve(await receiveWith({}, { turn: scope.session.hasTurns || undefined }));
+    });
+  }
+
+  async #serve(message: Message): Promise<void> {
+    const scope = this.#scope;
+    const named = this.#methods.get(message.subject ?? "");
+    const atomic = !named && this.#onMessage !== undefined;
+    scope.turn = { number: scope.stash + 1, message, state: this.#state };
+    // A step that keeps failing ends this turn, instead of holding up the next messages.
+    scope.onExhausted = atomic ? "raise" : undefined;
+    const outcome = await this.#call(named ?? this.#onMessage, message);
+    const endRefused = (rollsBack: boolean) => (error: unknown) => {
+      if (!(error instanceof ValueError || error instanceof ApiError)) throw error;
+      return this.#end(message, this.#failure(message, error), { atomic, rollsBack });
+    };
+    await this.#end(message, outcome, { atomic, rollsBack: atomic && "error" in outcome })
+      // If only the result was refused, a method still keeps its changes.
+      .catch(endRefused(atomic))
+      .catch(endRefused(true));
+    scope.turn = scope.onExhausted = undefined;
+  }
+
+  async #call(method: Method | undefined, message: Message): Promise<TurnOutcome> {
+    try {
+      if (!method) throw new UsageError(`no method ${JSON.stringify(message.subject)}; use one of ${[...this.#methods.keys()].join(", ")}`);
+      return { result: resultFor(message, await method(this.#state.value as never, (message.body ?? undefined) as never)) };
+    } catch (error) {
+      const cancelled = causes(error).find((cause) => cause instanceof Cancelled);
+      if (cancelled) throw cancelled;
+      return this.#failure(message, error);
+    }
+  }
+
+  #failure({ subject }: Message, error: unknown): TurnOutcome {
+    const { session, stash } = this.#scope;
+    session.environment.log(subject ? `the method ${subject} failed` : `turn ${stash + 1} failed`, error);
+    return { error: { message: describe(error), kind: kindOf(error) } };
+  }
+
+  async #end(message: Message, outcome: TurnOutcome, { atomic, rollsBack }: { atomic: boolean; rollsBack: boolean }): Promise<void> {
+    const { hasTurns } = this.#scope.session;
+    // A method's caller does not wait for the work that the method left running.
+    if (message.call && (!hasTurns || (!atomic && openWork(this.#scope)))) {
+      // A state that cannot be saved must not look like a success.
+      if (!rollsBack) this.#state.update();
+      await ("error" in outcome ? replyError(message, outcome.error.message) : reply(message, outcome.result));
+    }
+    let update: StateUpdate | undefined;
+    await commitStash(this.#scope, () => {
+      if (rollsBack) this.#state.rollBack();
+      update = this.#state.update();
+      const { state, changes } = update;
+      return hasTurns ? { ...(changes ? { changes } : { state }), turn: outcome } : { state };
+    });
+    update?.commit();
+  }
+}
+
+function resultFor({ call }: Message, result: unknown): Json {
+  try {
+    return plain(result, "result");
+  } catch (error) {
+    if (call) throw error;
+    // Nobody waits for it.
+    return null;
+  }
+}

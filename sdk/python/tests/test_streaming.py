@@ -22,7 +22,7 @@ import prism
 from prism.langgraph import PrismSaver, invoke
 from prism.pydantic_ai import PrismDurability
 
-PYDANTIC_STEP, GRAPH_STEP = "model.request_stream", "model.stream"
+PYDANTIC_STEP, GRAPH_STEP = "model.request_stream", "model.request"
 
 
 class Script:
@@ -275,7 +275,8 @@ class LangGraph(StreamCase):
 
     def test_by_default_no_model_is_made_to_stream(self):
         agent = self.talk(Script(["a", "b"]), stream=False)
-        self.assertEqual((self.replayed(agent), self.carriers(agent)), ("ab", []))
+        self.assertEqual(self.replayed(agent), "ab")
+        self.assertRaises(prism.UsageError, agent.stream, GRAPH_STEP)
 
     def test_a_call_in_a_step_uses_that_step_and_is_not_doubled(self):
         @prism.step

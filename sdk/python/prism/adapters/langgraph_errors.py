@@ -2,30 +2,47 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import Any
 
 from langchain_core.messages import AIMessage, ToolMessage
 from langgraph.constants import END
 from langgraph.prebuilt.tool_node import ToolInvocationError, ToolNode
 from langgraph.pregel import NodeBuilder
+from langgraph.pregel._loop import PregelLoop
 from langgraph.types import RetryPolicy
 
 from ..errors import PrismError, StepFailed, describe
+from .provider_errors import is_permanent
 from .tasks import GraphRun
 
-# These attempts span two minutes.
+# For the outages that no step retries. These attempts span two minutes.
 OUTAGE_POLICY = RetryPolicy(initial_interval=0.5, max_interval=30, max_attempts=10, jitter=False)
 _INTERRUPTED = "The tool call was interrupted before it returned a result. It may have taken effect."
 _CLOSER = "prism_close_tool_calls"
 
 
+class _NoSave:
+    """A finished future, for blocking and async code."""
+
+    def result(self) -> None:
+        pass
+
+    def __await__(self) -> Iterator[None]:
+        return iter(())
+
+
+# A subgraph inherits the durability `sync`, and waits for this future even if it has no checkpointer.
+PregelLoop._put_checkpoint_fut = _NoSave()  # type: ignore[assignment]
+
+
 def _is_outage(error: Exception) -> bool:
     """Recognize only errors of model clients, because a retry repeats the node's other effects."""
+    if hasattr(error, "prism_attempted") or is_permanent(error):
+        return False
     kinds = {kind.__name__ for kind in type(error).__mro__}
-    if "APIStatusError" in kinds:
-        status = getattr(error, "status_code", 0)
-        return status in (408, 429) or status >= 500
-    return "APIConnectionError" in kinds or getattr(error, "is_retryable", False) is True
+    is_client_error = not kinds.isdisjoint(("APIStatusError", "APIConnectionError"))
+    return is_client_error or getattr(error, "is_retryable", False) is True
 
 
 def _report_to_model(error: Exception) -> str:

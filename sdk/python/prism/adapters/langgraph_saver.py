@@ -1,96 +1,119 @@
-"""The checkpointer, and the names of the steps in its graphs' tasks."""
+"""The checkpointer."""
 
 from __future__ import annotations
 
 import asyncio
 import sqlite3
-import threading
-from collections.abc import AsyncIterator, Generator, Sequence
-from contextlib import contextmanager
-from contextvars import ContextVar
+from collections.abc import AsyncIterator, Iterator, Sequence
 from typing import Any
 
 from langchain_core.runnables import RunnableConfig
-from langgraph.checkpoint.base import CheckpointTuple
+from langgraph.checkpoint.base import BaseCheckpointSaver, CheckpointTuple, get_checkpoint_id
 from langgraph.checkpoint.serde.base import SerializerProtocol
-from langgraph.checkpoint.serde.types import RESUME
+from langgraph.checkpoint.serde.types import INTERRUPT, RESUME
 from langgraph.checkpoint.sqlite import SqliteSaver
-from langgraph.config import get_config
 
 from .._json import digest
-from ..agents.directory import checkpoint, connect
-from ..agents.scope import RESOLVERS, Scope, current, labelled
-from .tasks import GraphRun, TaskScope
+from ..agents.directory import checkpoint as save_directory
+from ..agents.scope import current
+from .langgraph_database import Database, open_database
+from .langgraph_tables import Key
+from .langgraph_values import SharingSerializer, plain_serializer
+from .tasks import RUN, GraphRun
 
-RUN: ContextVar[GraphRun | None] = ContextVar("prism_graph_run", default=None)
-# A step in a node may call a model, so its three attempts span 40 seconds.
-NODE_DEFAULTS = {"backoff": {"initial": 10, "factor": 3}}
-_TOOL_DEFAULTS = {"on_exhausted": "raise"}
-_selecting = threading.Lock()
-
-
-def _task_scope(scope: Scope) -> Scope:
-    """Name steps after their graph task. Recovery skips finished tasks, so counts across tasks shift."""
-    try:
-        config = get_config()
-    except RuntimeError:
-        return scope
-    configurable = config.get("configurable", {})
-    if not isinstance(saver := configurable.get("__pregel_checkpointer"), PrismSaver):
-        return scope
-    node, _, task = config["metadata"]["langgraph_checkpoint_ns"].rpartition("|")[2].partition(":")
-    run = RUN.get() or saver._direct_run
-    execution = getattr(configurable.get("__pregel_runtime"), "execution_info", None)
-    attempt = getattr(execution, "node_attempt", 1)
-    with _selecting:
-        known = run.tasks.get(task)
-        # A retry after an outage replays the node's steps. The program's own retry policy repeats them.
-        if not known or (known.node_attempt < attempt and known.retries < run.retries):
-            path = scope.qualify(labelled(node, digest(task)))
-            known = run.tasks[task] = TaskScope(scope.child(path), run, attempt)
-            saver._task_runs[task] = run
-            if run is not saver._direct_run:
-                run.paths.add(path)
-                if scope.session.replays:
-                    known.step_defaults = _TOOL_DEFAULTS if node in run.tool_nodes else NODE_DEFAULTS
-    return scope if scope.path.startswith(known.path) else known
+# The start of the task ID of a write that holds the steps of an interrupted task. LangGraph never sees it.
+_STEPS_OF = "prism:"
 
 
-RESOLVERS.append(_task_scope)
+def _key(config: RunnableConfig, id: str | None = None) -> Key:
+    names = config["configurable"]
+    return Key(str(names["thread_id"]), names.get("checkpoint_ns", ""), id or get_checkpoint_id(config) or "")
 
 
-class PrismSaver(SqliteSaver):
-    """A checkpointer in the agent's directory. A write returns once the cluster has saved it."""
+def save() -> None:
+    """Save the directory, unless the enclosing step does so when it ends."""
+    if not current().writer:
+        save_directory()
+
+
+class PrismSaver(BaseCheckpointSaver[str]):
+    """A checkpointer in the agent's directory. A write returns once the cluster has saved it.
+
+    It uses `file` and the directory `FILE.d`, from the first time that an agent needs them.
+    """
 
     def __init__(self, file: str = "langgraph.db", *, serde: SerializerProtocol | None = None) -> None:
-        super().__init__(connect(file), serde=serde)
-        self.setup()
-        self.conn.execute("CREATE TABLE IF NOT EXISTS invocations (name PRIMARY KEY, start, type, output)")
-        self.conn.execute("CREATE TABLE IF NOT EXISTS unfinished (thread PRIMARY KEY, name)")
-        self.conn.execute("CREATE TABLE IF NOT EXISTS failures (step PRIMARY KEY, error)")
-        self._beginning = threading.Lock()
-        # LangGraph saves some writes outside the context of their run.
-        self._task_runs: dict[str, GraphRun] = {}
-        # For graphs that run without `invoke`.
-        self._direct_run = GraphRun(current().session)
-        # The cancelled execution that may still write to each thread.
-        self._stopping: dict[str, asyncio.Task[Any]] = {}
+        super().__init__(serde=serde)
+        self._file = file
 
-    @contextmanager
-    def cursor(self, transaction: bool = True) -> Generator[sqlite3.Cursor, None, None]:
-        with super().cursor(transaction) as cursor:
-            yield cursor
-        # A step that declared writes saves the directory when it ends.
-        if transaction and not current().writer:
-            checkpoint()
+    def setup(self) -> None:
+        """Create the tables. The first use also does."""
+        self._open()
+
+    def get_tuple(self, config: RunnableConfig) -> CheckpointTuple | None:
+        key = _key(config)
+        if run := RUN.get():
+            run.namespaces.add(key.namespace)
+        with self._open().transaction() as database:
+            rows = database.tables.find(key if key.id else database.tables.latest(*key[:2]))
+            with database.tables.view([rows]) as view:
+                found = self._sqlite(database, view).get_tuple(config)
+        if not found:
+            return None
+        writes = []
+        for task, channel, value in found.pending_writes or ():
+            if task.startswith(_STEPS_OF):
+                database.interrupted[task.removeprefix(_STEPS_OF)] = value
+            else:
+                writes.append((task, channel, value))
+        return found._replace(pending_writes=writes)
+
+    def list(self, config: RunnableConfig | None, **options: Any) -> Iterator[CheckpointTuple]:
+        if config and (run := RUN.get()):
+            run.namespaces.add(_key(config).namespace)
+        with self._open().transaction() as database:
+            checkpoints = database.tables.of_thread(_key(config).thread if config else None)
+            with database.tables.view({**rows, "writes": []} for rows in checkpoints.values()) as view:
+                # Only the selection matters here. Each state is loaded when the caller gets to it.
+                selector = self._sqlite(database, view)
+                selector.serde = _Unloaded()
+                selected = [found.config for found in selector.list(config, **options)]
+        return filter(None, map(self.get_tuple, selected))
+
+    def put(
+        self, config: RunnableConfig, checkpoint: Any, metadata: Any, new_versions: Any
+    ) -> RunnableConfig:
+        key = _key(config, checkpoint["id"])
+        with self._open().transaction() as database:
+            if not _is_undone(database, RUN.get()):
+                database.undo.before_write(key)
+                self._sqlite(database, database.connection).put(config, checkpoint, metadata, new_versions)
+                database.tables.archive(database.undo.pinned())
+        save()
+        return {"configurable": dict(zip(("thread_id", "checkpoint_ns", "checkpoint_id"), key))}
 
     def put_writes(
         self, config: RunnableConfig, writes: Sequence[tuple[str, Any]], task_id: str, task_path: str = ""
     ) -> None:
-        super().put_writes(config, writes, task_id, task_path)
-        # A task that runs again, as after an interrupt, must replay its steps from the first.
-        if any(channel != RESUME for channel, _ in writes) and (run := self._task_runs.pop(task_id, None)):
-            run.tasks.pop(task_id, None)
+        channels = {channel for channel, _ in writes}
+        with self._open().transaction() as database:
+            # A task that runs again, as after an interrupt, must replay its steps from the first.
+            run = database.task_runs.pop(task_id, None) if channels - {RESUME} else None
+            task = run.tasks.pop(task_id, None) if run else None
+            if not _is_undone(database, run or RUN.get()):
+                database.undo.before_write(_key(config))
+                sqlite = self._sqlite(database, database.connection)
+                if task and INTERRUPT in channels and task.memo.steps:
+                    sqlite.put_writes(config, [(INTERRUPT, task.memo.dump())], _STEPS_OF + task_id)
+                sqlite.put_writes(config, writes, task_id, task_path)
+        save()
+
+    def delete_thread(self, thread_id: str) -> None:
+        self._open().delete_thread(str(thread_id))
+        save()
+
+    def get_next_version(self, current: str | None, channel: None) -> str:
+        return SqliteSaver.get_next_version(self, current, channel)  # type: ignore[arg-type]
 
     async def aget_tuple(self, config: RunnableConfig) -> CheckpointTuple | None:
         return await asyncio.to_thread(self.get_tuple, config)
@@ -99,8 +122,10 @@ class PrismSaver(SqliteSaver):
         for found in await asyncio.to_thread(lambda: [*self.list(config, **options)]):
             yield found
 
-    async def aput(self, *args: Any, **kwargs: Any) -> RunnableConfig:
-        return await asyncio.to_thread(self.put, *args, **kwargs)
+    async def aput(
+        self, config: RunnableConfig, checkpoint: Any, metadata: Any, new_versions: Any
+    ) -> RunnableConfig:
+        return await asyncio.to_thread(self.put, config, checkpoint, metadata, new_versions)
 
     async def aput_writes(self, *args: Any, **kwargs: Any) -> None:
         await asyncio.to_thread(self.put_writes, *args, **kwargs)
@@ -108,40 +133,37 @@ class PrismSaver(SqliteSaver):
     async def adelete_thread(self, thread_id: str) -> None:
         await asyncio.to_thread(self.delete_thread, thread_id)
 
-    async def aget_delta_channel_history(self, **options: Any) -> Any:
-        return await asyncio.to_thread(self.get_delta_channel_history, **options)
+    def _open(self) -> Database:
+        return open_database(self._file)
 
-    def _query(self, statement: str, *values: object) -> Any:
-        """Return the first row, if any. The next save includes the changes."""
-        with super().cursor() as cursor:
-            return cursor.execute(statement, values).fetchone()
+    def _values(self, database: Database) -> SharingSerializer:
+        return SharingSerializer(database.objects, self.serde)
 
-    def _output(self, name: str) -> Any:
-        return self._query("SELECT type, output FROM invocations WHERE name = ? AND type NOT NULL", name)
+    def _sqlite(self, database: Database, connection: sqlite3.Connection) -> SqliteSaver:
+        saver = SqliteSaver(connection, serde=self._values(database))
+        saver.is_setup = True
+        return saver
 
-    def _begin(self, name: str, thread: str) -> bool:
-        """Return whether the thread has already taken an invocation's input."""
-        position = ""
-        if head := self.get_tuple({"configurable": {"thread_id": thread}}):
-            answers = [value for _, channel, value in head.pending_writes or () if channel == RESUME]
-            position = digest([head.checkpoint["id"], self.serde.dumps_typed(answers)])
-        self._query("REPLACE INTO unfinished VALUES (?, ?)", thread, name)
-        self._query("INSERT OR IGNORE INTO invocations (name, start) VALUES (?, ?)", name, position)
-        return not self._query("SELECT 1 FROM invocations WHERE name = ? AND start = ?", name, position)
+    def _position(self, database: Database, thread: str) -> str:
+        """Return a digest that changes when a thread takes an input. Files of older SDKs hold it."""
+        if not (key := database.tables.latest(thread, "")).id:
+            return ""
+        writes = [row for row in database.tables.find(key)["writes"] if row["channel"] == RESUME]
+        writes.sort(key=lambda row: (row.get("task_path", ""), row["task_id"]))
+        answers = [self._values(database).loads_typed((row["type"], row["value"])) for row in writes]
+        return digest([key.id, plain_serializer(self.serde).dumps_typed(answers)])
 
-    def _follows_unfinished(self, name: str, thread: str) -> bool:
-        return bool(self._query("SELECT 1 FROM unfinished WHERE thread = ? AND name != ?", thread, name))
 
-    def _finish(self, name: str, output: object) -> None:
-        recorded = self.serde.dumps_typed(output)
-        with self.cursor() as cursor:
-            cursor.execute("UPDATE invocations SET type = ?, output = ? WHERE name = ?", (*recorded, name))
-            cursor.execute("DELETE FROM unfinished WHERE name = ?", (name,))
+def _is_undone(database: Database, run: GraphRun | None) -> bool:
+    """A cancelled graph stops in the background, and must not write after its turn has failed."""
+    return run is not None and run.turn in database.undo.failed_turns
 
-    def _fail(self, step: str, error: bytes) -> None:
-        with self.cursor() as cursor:
-            cursor.execute("REPLACE INTO failures VALUES (?, ?)", (step, error))
 
-    def _failure(self, step: str) -> bytes | None:
-        row = self._query("SELECT error FROM failures WHERE step = ?", step)
-        return row[0] if row else None
+class _Unloaded:
+    """A serializer that leaves values as they are."""
+
+    def dumps_typed(self, obj: Any) -> Any:
+        return obj
+
+    def loads_typed(self, data: tuple[str, bytes]) -> Any:
+        return data

@@ -1,7 +1,7 @@
 """Writes the tokens of LangChain's models to a step's stream.
 
-A model call inside a step uses that step. A call in a node is no step, because the graph's checkpoint
-records its result. It gets a step that only carries the stream, with an attempt for each retry.
+A model call uses the step that it runs in. A call that is no step, as of a completion model, gets one
+that only carries the stream, with an attempt for each retry.
 """
 
 from __future__ import annotations
@@ -25,10 +25,13 @@ from ..agents.history import ancestors
 from ..agents.scope import Scope, current, is_entered, labelled
 from ..agents.session import FINISHED, Json
 from ..errors import ApiError, Cancelled, Stopped, describe
+from .langgraph_models import LABEL
 from .tasks import GraphRun
 from .tokens import relay
 
 _LABEL = labelled("model.stream", "0" * 12)
+# An edited node may never ask for the request that a crash interrupted.
+_MODEL_LABELS = (_LABEL, f"{LABEL}:")
 _OPTIONS = {
     "skippable": True,
     "on_crash": "retry",
@@ -86,7 +89,7 @@ class _StreamSteps:
             earlier = [
                 name
                 for name in history.open
-                if name.rpartition("/")[2].startswith(_LABEL)
+                if name.rpartition("/")[2].startswith(_MODEL_LABELS)
                 and name not in history.reached
                 and not self._run.paths.isdisjoint(ancestors(name))
             ]

@@ -2,24 +2,43 @@
 
 from __future__ import annotations
 
+import copy
+import re
 import threading
 from collections.abc import Iterator
+from concurrent.futures import Future
 from contextlib import contextmanager
+from contextvars import ContextVar
+from typing import TYPE_CHECKING, Any
 
 from ..agents.awake import keep_awake
 from ..agents.history import ancestors
 from ..agents.scope import Scope
-from ..agents.session import Session
+from ..agents.session import Json, Session
 from ..errors import StepCancelled
+
+if TYPE_CHECKING:
+    from .langgraph_database import Database
+
+RUN: ContextVar[GraphRun | None] = ContextVar("prism_graph_run", default=None)
+_RESTARTS = re.compile(r"\++(?=/|$)")
 
 
 class GraphRun:
     """One execution of a graph in this process."""
 
-    def __init__(self, session: Session, position: int = 0) -> None:
-        self.session, self._position = session, position
+    def __init__(
+        self, session: Session, database: Database, serde: Any = None, turn: int = 0, position: int = 0
+    ) -> None:
+        self.session, self.database, self.serde = session, database, serde
+        self.turn, self._position = turn, position
+        # The steps of the model requests that have failed, and the exceptions of the tool calls.
+        self.failed_requests: set[str] = set()
+        self.tool_errors: dict[str, Exception] = {}
         self.tasks: dict[str, TaskScope] = {}
         self.paths: set[str] = set()
+        # The namespaces of the graph and of its subgraphs that have checkpoints.
+        self.namespaces = {""}
         self.tool_nodes: set[str] = set()
         self.retries = 0
         self.cancelled = False
@@ -53,23 +72,56 @@ class GraphRun:
             done.set()
 
 
+class StepMemo:
+    """The outcomes of a task's steps. An interrupted task may resume after a stash has dropped them."""
+
+    def __init__(self, path: str, saved: Json | None) -> None:
+        self.path = path
+        # Under the same path, the journal has the steps, and may have newer outcomes.
+        self._dropped: Json = saved["steps"] if saved and saved["path"] != path else {}
+        self.steps: Json = dict(saved["steps"]) if saved else {}
+        if saved and saved["path"] == path:
+            self._dropped = {name: self.steps[name] for name in saved["dropped"]}
+
+    def relative(self, name: str) -> str:
+        """Return the part of a step's name that is the same in every execution of the task."""
+        return _RESTARTS.sub("", name.removeprefix(self.path))
+
+    def recall(self, name: str) -> Json | None:
+        """Return the outcome of a step that a stash has dropped."""
+        return copy.deepcopy(self._dropped.get(self.relative(name)))
+
+    def remember(self, name: str, step: Json) -> None:
+        """Keep an outcome, unless it belongs to a fiber that stashes."""
+        if step["state"] in ("COMPLETED", "FAILED") and "@" not in (key := self.relative(name)):
+            self.steps[key] = copy.deepcopy(step)
+
+    def dump(self) -> Json:
+        """Return the `saved` argument of the task's next execution."""
+        return {"path": self.path, "steps": dict(self.steps), "dropped": list(self._dropped)}
+
+
 class TaskScope(Scope):
     """The scope of a task, or of a fiber or step in it. A replay skips the steps of finished tasks."""
 
-    def __init__(self, plain: Scope, run: GraphRun, node_attempt: int = 1) -> None:
+    memo: StepMemo
+
+    def __init__(self, plain: Scope, run: GraphRun, memo: StepMemo, node_attempt: int = 1) -> None:
         vars(self).update(vars(plain))
-        self.skippable = True
-        self.run, self.node_attempt, self.retries = run, node_attempt, run.retries
+        self.skippable, self.memo = True, memo
+        self.graph_run, self.node_attempt, self.retries = run, node_attempt, run.retries
+        # The tool calls of a resumed task, which wait for each other.
+        self.queue: list[Future[None]] = []
 
     def child(self, path: str) -> Scope:
-        return TaskScope(super().child(path), self.run)
+        return TaskScope(super().child(path), self.graph_run, self.memo)
 
     def claim(self, label: str, inputs: str = "", *, ordered: bool = False) -> str:
         name = super().claim(label, inputs, ordered=ordered)
         # Only steps have inputs. A fiber may still open, for cleanup steps.
-        if self.run.cancelled and inputs and not self.cleanup:
+        if self.graph_run.cancelled and inputs and not self.cleanup:
             raise StepCancelled(name, "step_cancelled", "the program cancelled the graph")
         # Resuming a cancelled task replays its finished steps and starts the cancelled ones again.
-        while self.run.inherits_cancellation(name):
+        while self.graph_run.inherits_cancellation(name):
             name += "+"
         return name

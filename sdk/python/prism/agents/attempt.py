@@ -44,6 +44,8 @@ class Attempt:
         self.number: int = step["attempt"]
         self.effect_key: str = step["effect_key"]
         self.tokens, self.cost, self.streamed_bytes = 0, 0.0, 0
+        # The usage that an adapter has seen. It counts unless the step reports its own.
+        self.metered_tokens, self.metered_cost = 0, 0.0
         # If the attempt fails, the next one waits at least this long, as for a `Retry-After` header.
         self.retry_after: Duration | None = None
         # Whether adapters stream the model's tokens, and the text that they have streamed.
@@ -65,9 +67,12 @@ class Attempt:
     def _add(self, kind: str, effect: Json) -> None:
         self._effects.setdefault(kind, []).append(_recordable(effect))
 
+    def _usage(self) -> Json:
+        return {"tokens": self.tokens or self.metered_tokens, "cost": self.cost or self.metered_cost}
+
     def _outcome(self, **fields: object) -> Json:
-        if self.tokens or self.cost:
-            fields["usage"] = {"tokens": self.tokens, "cost": self.cost}
+        if any((usage := self._usage()).values()):
+            fields["usage"] = usage
         return {"name": self.name, "attempt": self.number, "effect_key": self.effect_key, **fields}
 
 

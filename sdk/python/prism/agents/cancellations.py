@@ -59,7 +59,7 @@ class Cancellations:
             await self.discard()
         while batch := self.queued(passive=passive)[:NAMES_MAX]:
             attempts = [local.attempt for _, local in batch if local and local.attempt and not local.outcome]
-            usage = {"tokens": sum(a.tokens for a in attempts), "cost": sum(a.cost for a in attempts)}
+            usage = {unit: sum(a._usage()[unit] for a in attempts) for unit in ("tokens", "cost")}
             try:
                 await self._session.send(
                     "cancel_steps", {"steps": [name for name, _ in batch], "usage": usage}

@@ -1,0 +1,152 @@
+"""Makes each request to a LangChain chat model in a graph a step."""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import Callable
+from contextvars import ContextVar
+from typing import Any
+
+from langchain_core.language_models import BaseChatModel
+from langchain_core.messages import AIMessage, BaseMessage
+from langchain_core.outputs import ChatGeneration, ChatResult
+from langchain_core.runnables import RunnableWithFallbacks
+
+from .._dual import block, call_user
+from ..agents.previews import preview
+from ..agents.steps import current_step
+from .langgraph_scopes import invoked_scope
+from .langgraph_steps import ATTEMPTS, AddedStep, Result, as_callers, fingerprint
+from .langgraph_tools import own_policy
+from .langgraph_usage import charge
+from .provider_errors import MODEL_POLICY, is_transient, retry_after
+from .tasks import TaskScope
+
+LABEL = "model.request"
+_HAS_FALLBACK = ContextVar("prism_has_fallback", default=False)
+
+
+def scope_for(model: BaseChatModel) -> TaskScope | None:
+    """Return the scope of a request that the adapter records or charges."""
+    scope = invoked_scope()
+    if not scope:
+        return None
+    if scope.attempt:
+        # A model that wraps another passes its usage on.
+        return None if ATTEMPTS.get(scope.attempt) == "model" else scope
+    return scope if scope.session.replays and own_policy(model) is not False else None
+
+
+class ModelRequest:
+    """One request, whose result is a list of messages with details."""
+
+    def __init__(
+        self, scope: TaskScope, model: BaseChatModel, messages: list[BaseMessage], options: Any
+    ) -> None:
+        self._scope, self._model, self._messages = scope, model, messages
+        self._options = {name: value for name, value in options.items() if name != "run_manager"}
+        self._has_fallback = _HAS_FALLBACK.get()
+        # Whether the caller has seen a part of the response, which rules out another attempt.
+        self.has_output = False
+
+    async def run(self, function: Callable[[], Any]) -> Result:
+        """Call a function that returns a `ChatResult`, unless the journal has its result."""
+        scope, model, attempt = self._scope, self._model, functools.partial(self._attempt, function)
+        if scope.attempt and (scope.attempt not in ATTEMPTS or own_policy(model) is False):
+            return Result(await attempt(), {}, False)
+        parts = [(it.type, it.content, getattr(it, "tool_calls", None)) for it in self._messages]
+        name = getattr(model, "model_name", None) or getattr(model, "model", None)
+        # Instructions often contain the time. They stay out of the name, so that a restart finds the step.
+        identity = fingerprint([type(model).__name__, name, [it for it in parts if it[0] != "system"]])
+        rest = fingerprint([self._options, [it for it in parts if it[0] == "system"]])
+        result = await self._step(identity, rest).run(as_callers(attempt))
+        if result.notes and result.notes["request"] != rest:
+            # The result may belong to a parallel request with other instructions.
+            result = await self._step(identity + rest, rest).run(as_callers(attempt))
+        return result
+
+    def _step(self, identity: str, rest: str) -> AddedStep:
+        policy = {**MODEL_POLICY, "on_exhausted": "raise", **own_policy(self._model)}
+        policy["preview"] = preview({"prompt": self._messages[-1].content} if self._messages else {})
+        step = AddedStep(self._scope, "model", LABEL, identity, policy)
+        step.notes["request"] = rest
+        step.defers = lambda error: is_transient(error) and (self._has_fallback or self.has_output)
+        step.retries = lambda error: is_transient(error) and not step.defers(error)
+        return step
+
+    async def _attempt(self, function: Callable[[], Any]) -> Any:
+        attempt = current_step()
+        try:
+            result = await call_user(function)
+        except Exception as error:
+            if is_transient(error):
+                attempt.retry_after = retry_after(error)
+            raise
+        # Each alternative of one response reports the usage of all.
+        for generation in result.generations[:1]:
+            charge(attempt, generation.message)
+        return _Generations(result)
+
+
+class _Generations(list[Any]):
+    """The recorded form of a result. The serializer would not keep the classes of nested messages."""
+
+    def __init__(self, result: ChatResult) -> None:
+        super().__init__(
+            [result.llm_output, *([it.message, it.generation_info] for it in result.generations)]
+        )
+        self.result = result
+
+
+def chat_result(result: Result) -> ChatResult:
+    """Return the outcome of `ModelRequest.run` as LangChain expects it."""
+    if result.notes is None:
+        return ChatResult(generations=[ChatGeneration(message=AIMessage(str(result.value)))])
+    if isinstance(result.value, _Generations):
+        return result.value.result
+    output, *pairs = result.value
+    generations = [ChatGeneration(message=message, generation_info=info) for message, info in pairs]
+    return ChatResult(generations=generations, llm_output=output)
+
+
+@functools.cache
+def install() -> None:
+    """Hook the base class, because a node may create a model anywhere."""
+    native, native_async = BaseChatModel._generate_with_cache, BaseChatModel._agenerate_with_cache
+    with_fallbacks, with_fallbacks_async = RunnableWithFallbacks.invoke, RunnableWithFallbacks.ainvoke
+
+    def generate(model: BaseChatModel, messages: Any, *args: Any, **options: Any) -> ChatResult:
+        call = functools.partial(native, model, messages, *args, **options)
+        if scope := scope_for(model):
+            return chat_result(block(ModelRequest(scope, model, messages, options).run(call)))
+        return call()
+
+    async def agenerate(model: BaseChatModel, messages: Any, *args: Any, **options: Any) -> ChatResult:
+        call = functools.partial(native_async, model, messages, *args, **options)
+        if scope := scope_for(model):
+            return chat_result(await ModelRequest(scope, model, messages, options).run(call))
+        return await call()
+
+    @functools.wraps(with_fallbacks)
+    def invoke(*args: Any, **options: Any) -> Any:
+        token = _HAS_FALLBACK.set(True)
+        try:
+            return with_fallbacks(*args, **options)
+        finally:
+            _HAS_FALLBACK.reset(token)
+
+    @functools.wraps(with_fallbacks_async)
+    async def ainvoke(*args: Any, **options: Any) -> Any:
+        token = _HAS_FALLBACK.set(True)
+        try:
+            return await with_fallbacks_async(*args, **options)
+        finally:
+            _HAS_FALLBACK.reset(token)
+
+    for owner, name, hook in (
+        (BaseChatModel, "_generate_with_cache", generate),
+        (BaseChatModel, "_agenerate_with_cache", agenerate),
+        (RunnableWithFallbacks, "invoke", invoke),
+        (RunnableWithFallbacks, "ainvoke", ainvoke),
+    ):
+        setattr(owner, name, hook)

@@ -1,0 +1,149 @@
+"""Runs a model request or a tool call as a step, without changing what its caller gets."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable
+from typing import Any, Literal, NamedTuple
+from weakref import WeakKeyDictionary
+
+from langgraph.errors import GraphBubbleUp, ParentCommand
+
+from .._dual import BLOCKING, Async, block, call_user
+from .._json import digest
+from ..agents.attempt import Attempt, run_step
+from ..agents.scope import current
+from ..agents.session import Json
+from ..errors import StepCancelled, StepFailed
+from .failures import dump_error, load_error
+from .langgraph_outcomes import RETRY
+from .langgraph_results import dump_result, load_result
+from .tasks import TaskScope
+
+Kind = Literal["model", "tool"]
+# The attempts of the steps that the adapter has added. The others are the program's.
+ATTEMPTS: WeakKeyDictionary[Attempt, Kind] = WeakKeyDictionary()
+# The key that tells a recorded result from one that an operator has supplied.
+_OUTCOME = "langgraph"
+_INTERRUPTED = {_OUTCOME: "interrupted"}
+
+
+class Result(NamedTuple):
+    """A call's value. `notes` is `None` if an operator supplied it."""
+
+    value: Any
+    notes: Json | None
+    replayed: bool
+
+
+def fingerprint(value: object) -> str:
+    """Return a digest of a call's arguments, in which an object that JSON lacks counts as its type."""
+
+    def describe(item: Any) -> Any:
+        try:
+            return digest(item)
+        except (TypeError, ValueError):
+            return type(item).__name__
+
+    return digest(json.dumps(value, default=describe, skipkeys=True))
+
+
+def as_callers(function: Callable[[], Async[Any]]) -> Callable[[], Any]:
+    """Return a coroutine function in the form that `call_user` accepts from the calling code."""
+    return (lambda: block(function())) if BLOCKING.get() else function
+
+
+class AddedStep:
+    """One call. It takes a further step after an interrupt, or when a failed invocation is resumed."""
+
+    def __init__(self, scope: TaskScope, kind: Kind, label: str, identity: str, options: Json) -> None:
+        self._scope, self._kind, self._label, self._options = scope, kind, label, options
+        # Identical calls are interchangeable, so their order does not matter.
+        self._first = scope.request(label, identity, ordered=True)
+        self.name: str = self._first["name"]
+        # What the call adds to the record of its result.
+        self.notes: Json = {}
+        self.retries: Callable[[Exception], bool] = lambda _: True
+        # Whether an error is left to the node's retry policy, instead of being replayed.
+        self.defers: Callable[[Exception], bool] = lambda _: False
+
+    async def run(self, function: Callable[[], Any]) -> Result:
+        """Return the function's result or raise its exception, the recorded one if there is any."""
+        scope, request, number = self._scope, self._first, 0
+        while True:
+            with scope.graph_run.database.transaction() as database:
+                is_retried = database.outcomes.failure(request["name"]) == RETRY
+            if is_retried:
+                scope.memo.remember(request["name"], {"state": "COMPLETED", "result": _INTERRUPTED})
+            elif result := await self._step({**request, **self._options}, function):
+                return result
+            number += 1
+            request = scope.request(self._label, [scope.memo.relative(self.name), number], ordered=True)
+
+    async def _step(self, request: Json, function: Callable[[], Any]) -> Result | None:
+        scope, name, serde = self._scope, request["name"], self._scope.graph_run.serde
+        live: list[Any] = []
+        raised: list[Exception] = []
+
+        async def attempt() -> Json:
+            raised.clear()
+            try:
+                live.append(await self._call(function))
+            except GraphBubbleUp as signal:
+                raised.append(signal)
+                if isinstance(signal, ParentCommand):
+                    return {_OUTCOME: "parent", **dump_result(serde, signal.args[0]), "notes": self.notes}
+                return _INTERRUPTED
+            except Exception as error:
+                raised.append(error)
+                is_final = not (isinstance(error, StepCancelled) or self.defers(error))
+                with scope.graph_run.database.transaction() as database:
+                    database.outcomes.fail(name, dump_error(error) if is_final else RETRY)
+                raise
+            return {_OUTCOME: "returned", **dump_result(serde, live[0]), "notes": self.notes}
+
+        try:
+            record = await run_step(scope, request, as_callers(attempt), self.retries)
+        except StepCancelled:
+            raise
+        except StepFailed as failed:
+            error = self._error_of(failed, raised)
+        else:
+            if not raised:
+                return Result(live[0], self.notes, False) if live else self._replay(record, name)
+            error = raised[0]
+        raise error
+
+    async def _call(self, function: Callable[[], Any]) -> Any:
+        running = current()
+        assert running.attempt
+        ATTEMPTS[running.attempt] = self._kind
+        # The steps inside the call keep their names when it takes a further step.
+        with running.child(self.name) as inner:
+            # Parking would interrupt the enclosing step.
+            inner.step_defaults = {**inner.step_defaults, "on_exhausted": "raise"}
+            return await call_user(function)
+
+    def _error_of(self, failed: StepFailed, raised: list[Exception]) -> Exception:
+        with self._scope.graph_run.database.transaction() as database:
+            stored = database.outcomes.failure(failed.step)
+        # A timeout or an operator fails a step without an exception.
+        is_own = failed.code == "step_failed" and failed.type is not None
+        error = failed if not is_own else raised[0] if raised else load_error(stored, failed)
+        if self._kind == "tool":
+            self._scope.graph_run.tool_errors[failed.step] = error
+        else:
+            self._scope.graph_run.failed_requests.add(failed.step)
+        if stored != RETRY:
+            vars(error)["prism_attempted"] = True
+        return error
+
+    def _replay(self, record: Any, step: str) -> Result | None:
+        if not (isinstance(record, dict) and _OUTCOME in record):
+            return Result(record, None, True)
+        if record == _INTERRUPTED:
+            return None
+        value = load_result(self._scope.graph_run.serde, record, step)
+        if record[_OUTCOME] == "parent":
+            raise ParentCommand(value)
+        return Result(value, record["notes"], True)

@@ -99,6 +99,12 @@ pub(crate) struct FileDraft {
     pub(crate) at: FieldLocation,
 }
 
+impl FileDraft {
+    fn is_plain(&self) -> bool {
+        self.content.is_none() && self.mode.is_none()
+    }
+}
+
 impl Program {
     pub(crate) fn is_empty(&self) -> bool {
         self.command.is_none() && self.script.is_none()
@@ -163,12 +169,26 @@ impl UnresolvedJob {
         }
     }
 
+    /// Returns the paths that [`Self::take_shared_files`] would take, and those of all other files.
+    pub fn partition_paths(&self) -> (BTreeSet<String>, BTreeSet<String>) {
+        let (shared, mut others): (Vec<&FileDraft>, Vec<&FileDraft>) =
+            self.files.iter().partition(|file| file.is_plain());
+        others.extend(self.program.all_files());
+        if let WorkDraft::Sweep(sweep) = &self.work {
+            let programs = sweep.runners.iter().map(|(_, p)| p).chain(&sweep.aggregate);
+            others.extend(programs.flat_map(Program::all_files));
+        }
+        (
+            shared.iter().map(|file| file.path.clone()).collect(),
+            others.iter().map(|file| file.path.clone()).collect(),
+        )
+    }
+
     /// Removes and returns the shared files that have no inline content or explicit mode, so that
     /// the caller can upload them.
     pub fn take_shared_files(&mut self) -> Vec<String> {
-        let is_plain = |file: &mut FileDraft| file.content.is_none() && file.mode.is_none();
         self.files
-            .extract_if(.., is_plain)
+            .extract_if(.., |file| file.is_plain())
             .map(|file| file.path)
             .collect()
     }

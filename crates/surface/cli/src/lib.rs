@@ -40,6 +40,7 @@ mod stdio;
 mod symlinks;
 mod ulimits;
 mod upload_filter;
+mod upload_links;
 mod usage_error;
 mod verb;
 mod volumes;

@@ -14,6 +14,7 @@ use prism_types::{Name, TimeMs, nearest};
 use crate::exit::Failure;
 use crate::output::text::quoted;
 use crate::upload_filter::UploadDir;
+use crate::upload_links::UploadLinks;
 use crate::{script_file, volumes};
 
 /// Display name of the path `-`.
@@ -234,7 +235,8 @@ fn resolve(
         let text = "the file defines a sandbox; create it with `prismctl sandbox create FILE`";
         return Err(ResolveError::File(text.to_owned()));
     }
-    let dirs = expand_paths(&mut document, directory)?;
+    expand_globs(&mut document, directory)?;
+    let (dirs, links) = expand_dirs(&mut document, directory)?;
     let large =
         take_large(&mut document, directory, follow_links, transfer).map_err(ResolveError::File)?;
     let (mut contents, mut times) = (BTreeMap::new(), BTreeMap::new());
@@ -262,8 +264,14 @@ fn resolve(
     }
     let mut submission = document.resolve(contents).map_err(ResolveError::Spec)?;
     volumes::resolve_paths(&mut submission, volumes).map_err(ResolveError::File)?;
-    crate::project::read(&mut submission, directory, &large, spec_path)
-        .map_err(ResolveError::File)?;
+    crate::project::read(
+        &mut submission,
+        directory,
+        &large,
+        links.into_entries(),
+        spec_path,
+    )
+    .map_err(ResolveError::File)?;
     let needs_mtimes = !dirs.is_empty() || submission.spec.files.len() > 1;
     for dir in dirs {
         dir.note_skipped(&submission.spec);
@@ -281,8 +289,8 @@ fn resolve(
     Ok(submission)
 }
 
-/// Expands glob patterns and directories into lists of files.
-fn expand_paths(document: &mut Document, directory: &Path) -> Result<Vec<UploadDir>, ResolveError> {
+/// Replaces glob patterns with the paths that they match.
+fn expand_globs(document: &mut Document, directory: &Path) -> Result<(), ResolveError> {
     let root = directory.canonicalize().unwrap_or_default();
     for RequiredFile { path, field, .. } in document
         .required_files()
@@ -321,20 +329,38 @@ fn expand_paths(document: &mut Document, directory: &Path) -> Result<Vec<UploadD
             ),
         );
     }
+    Ok(())
+}
+
+/// Replaces directories with their files, and takes out the symlinks that are uploaded as links.
+fn expand_dirs(
+    document: &mut Document,
+    directory: &Path,
+) -> Result<(Vec<UploadDir>, UploadLinks), ResolveError> {
+    let mut links = match &*document {
+        Document::Job(draft) | Document::Sweep(draft) => {
+            UploadLinks::new(directory, draft.partition_paths())
+        }
+        Document::Sandbox(..) => UploadLinks::default(),
+    };
     let required = document.required_files();
     let named: BTreeSet<String> = required.iter().map(|file| file.path.clone()).collect();
     let mut dirs = Vec::new();
     for dir in required {
+        if links.is_kept(&dir.path) {
+            document.expand_dir(&dir.path, &[]);
+            continue;
+        }
         if !directory.join(&dir.path).is_dir() {
             continue;
         }
-        let sent = UploadDir::read(directory, &dir.path, &named).map_err(|e| {
+        let sent = UploadDir::read(directory, &dir.path, &named, &mut links).map_err(|e| {
             ResolveError::File(format!("{}: cannot read {}: {e}", dir.field, dir.path))
         })?;
         document.expand_dir(&dir.path, &sent.files);
         dirs.push(sent);
     }
-    Ok(dirs)
+    Ok((dirs, links))
 }
 
 /// Removes and returns the `files` that must be uploaded instead of being sent in the request.

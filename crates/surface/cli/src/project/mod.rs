@@ -82,7 +82,7 @@ pub fn move_files_to_tree(
 }
 
 /// Collects a job's local inputs relative to `directory`: environments, `files` too large to
-/// inline, and the project without the job file.
+/// inline, the `links` among the files, and the project without the job file.
 ///
 /// # Errors
 /// Fails if an input cannot be read. The message names the field.
@@ -90,6 +90,7 @@ pub fn read(
     submission: &mut Submission,
     directory: &Path,
     files: &[String],
+    links: Vec<ManifestEntry>,
     job_file: Option<&Path>,
 ) -> Result<(), String> {
     let resolve_dir = |name: &String| {
@@ -110,13 +111,12 @@ pub fn read(
     portability::check(std::env::consts::OS, &submission.local.environments)?;
     submission.local.project = root.as_ref().map(|root| root.display().to_string());
     search_paths::adapt(submission, |_| true);
-    if !files.is_empty() {
-        add_tree(
-            submission,
-            directory,
-            scan::files(directory, files).map_err(|e| format!("files: {e}"))?,
-            TASK_DIR,
-        );
+    // Only a tree can hold links, even if their targets are inline.
+    if !files.is_empty() || !links.is_empty() {
+        let mut manifest = scan::files(directory, files).map_err(|e| format!("files: {e}"))?;
+        manifest.entries.extend(links);
+        manifest.entries.sort_by(|a, b| a.path.cmp(&b.path));
+        add_tree(submission, directory, manifest, TASK_DIR);
     }
     root.map_or(Ok(()), |root| {
         add_project(submission, root, directory, job_file)

@@ -241,6 +241,11 @@ fn secrets_are_masked_wherever_they_are_recorded() {
 }
 
 #[test]
+fn an_agent_reads_its_own_secrets_back_after_a_rotation() {
+    run(AS_ROOT, "own-secrets.sh");
+}
+
+#[test]
 #[long]
 #[needs(root)]
 fn large_results_are_replayed_and_oversized_ones_fail() {

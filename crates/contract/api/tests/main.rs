@@ -4,6 +4,8 @@
 
 mod schema;
 
+mod agent_changes;
+mod agent_masks;
 mod agents;
 mod openapi;
 mod previews;

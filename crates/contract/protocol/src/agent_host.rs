@@ -5,6 +5,8 @@ use prism_api::agent::{AgentCall, AgentReply};
 use prism_types::{AgentId, InstanceId, Millis};
 use serde::{Deserialize, Serialize};
 
+use crate::RedactedBytes;
+
 /// A call on behalf of one run. The leader checks that the run is current and on the calling node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HostRequest {
@@ -18,12 +20,16 @@ pub struct HostRequest {
     pub call: HostCall,
     /// A durable directory version to commit with the call. `None` keeps the current version.
     pub directory: Option<BlobRef>,
+    /// The secrets that the leader must mask in the call's values. `None` comes from a host that
+    /// predates data format 5, and has masked them itself.
+    #[serde(default)]
+    pub secrets: Option<Vec<RedactedBytes>>,
 }
 
 /// The operation of a [`HostRequest`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum HostCall {
-    /// A call of the program, with secrets masked.
+    /// A call of the program.
     Program(Box<AgentCall>),
     /// Ends an idle run. Refused if an awaited step has finished.
     Suspend {
@@ -96,6 +102,9 @@ pub enum HostReply {
     Status(RunStatus),
     /// The answer to the host's other calls.
     Done,
+    /// An answer for the program that contains these secrets. They may have been rotated since, so
+    /// the host must add them to its mask.
+    Unmasked(Box<AgentReply>, Vec<RedactedBytes>),
 }
 
 /// The committed state that a host needs to start or adopt a run.
@@ -108,6 +117,9 @@ pub struct RunStatus {
     /// Whether the servers have the `replay` feature.
     #[serde(default)]
     pub supports_replay: bool,
+    /// Whether the servers have the `turns` feature, and encrypt the secrets in values.
+    #[serde(default)]
+    pub supports_turns: bool,
     /// The patterns of the files that are not saved.
     #[serde(default)]
     pub ignore: Vec<String>,

@@ -64,6 +64,7 @@ impl TestLink {
 
 fn request(size: u64) -> HostRequest {
     HostRequest {
+        secrets: None,
         agent: AgentId(Id(1)),
         instance: InstanceId(Id(2)),
         fence: size,

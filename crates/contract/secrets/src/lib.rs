@@ -5,6 +5,7 @@
 
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use aws_lc_rs::digest::{SHA256, digest};
+use aws_lc_rs::hmac;
 
 /// An encryption key, stored separately from the secrets it protects.
 #[derive(Clone, PartialEq, Eq)]
@@ -46,7 +47,30 @@ impl SealingKey {
 
     /// Encrypts a secret's value.
     pub fn seal(&self, namespace: &str, name: &str, value: &[u8]) -> Vec<u8> {
-        let (nonce, mut body) = (random::<NONCE_LEN>(), value.to_vec());
+        self.seal_with(random(), namespace, name, value)
+    }
+
+    /// Like [`Self::seal`], but equal inputs give equal outputs, so that a repeated request stays
+    /// recognisable. The nonce is a keyed hash of the inputs.
+    pub fn seal_repeatably(&self, namespace: &str, name: &str, value: &[u8]) -> Vec<u8> {
+        let derived = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &self.0), b"prism nonce");
+        let key = hmac::Key::new(hmac::HMAC_SHA256, derived.as_ref());
+        let tag = hmac::sign(
+            &key,
+            &[format!("{namespace}/{name}\0").as_bytes(), value].concat(),
+        );
+        let nonce = tag.as_ref().first_chunk().expect("a tag has 32 bytes");
+        self.seal_with(*nonce, namespace, name, value)
+    }
+
+    fn seal_with(
+        &self,
+        nonce: [u8; NONCE_LEN],
+        namespace: &str,
+        name: &str,
+        value: &[u8],
+    ) -> Vec<u8> {
+        let mut body = value.to_vec();
         self.cipher()
             .seal_in_place_append_tag(
                 Nonce::assume_unique_for_key(nonce),
@@ -82,5 +106,19 @@ mod tests {
         assert_eq!(key.open("a", "token", &sealed).unwrap(), b"value");
         assert_eq!(key.open("b", "token", &sealed), None);
         assert_eq!(SealingKey::generate().open("a", "token", &sealed), None);
+    }
+
+    #[test]
+    fn a_repeatable_nonce_differs_for_each_input() {
+        let key = SealingKey::generate();
+        let sealed = key.seal_repeatably("a", "b", b"value");
+        assert_eq!(sealed, key.seal_repeatably("a", "b", b"value"));
+        assert_eq!(key.open("a", "b", &sealed).unwrap(), b"value");
+        for other in [
+            key.seal_repeatably("a", "c", b"value"),
+            key.seal_repeatably("a", "b", b"other"),
+        ] {
+            assert_ne!(sealed[8..20], other[8..20]);
+        }
     }
 }

@@ -123,6 +123,15 @@ pub struct AgentRecord {
     /// The highest sequence number of a step that a stash has dropped.
     #[serde(rename = "dr", default, skip_serializing_if = "is_default")]
     pub dropped: u64,
+    /// Present once the program has used turns.
+    #[serde(rename = "tu", default, skip_serializing_if = "is_default")]
+    pub turns: Option<Box<crate::AgentTurns>>,
+    /// The steps that the last upgrade added, and that an operator has skipped in old iterations.
+    #[serde(rename = "sk", default, skip_serializing_if = "is_default")]
+    pub skipped_steps: Box<[crate::SkippedStep]>,
+    /// How often a resume has extended the full journal.
+    #[serde(rename = "je", default, skip_serializing_if = "is_default")]
+    pub journal_extensions: u8,
     /// The numbers of dependent records.
     #[serde(rename = "k", default, skip_serializing_if = "is_default")]
     pub counts: RecordCounts,
@@ -172,6 +181,9 @@ pub struct RecordCounts {
     /// Messages in the mailbox.
     #[serde(rename = "m", default, skip_serializing_if = "is_default")]
     pub messages: u32,
+    /// Finished turns in memory.
+    #[serde(rename = "t", default, skip_serializing_if = "is_default")]
+    pub turns: u32,
     /// Direct children.
     #[serde(rename = "c", default, skip_serializing_if = "is_default")]
     pub children: u32,
@@ -198,6 +210,7 @@ impl RecordCounts {
                 }
             }
             Some(Record::Stash(_)) => add(&mut self.stashes),
+            Some(Record::Turn(_)) => add(&mut self.turns),
             Some(Record::Message(_)) => add(&mut self.messages),
             _ => {}
         }
@@ -336,6 +349,12 @@ impl AgentRecord {
         self.run
             .as_ref()
             .map_or(ReplayStage::Done, |run| run.replay)
+    }
+
+    /// The step that an upgrade has added to an old iteration, if it has parked the agent.
+    pub fn added_step(&self) -> Option<&crate::StepSummary> {
+        let divergence = self.phase_cause.as_ref()?.divergence.as_ref()?;
+        divergence.added.then_some(&divergence.requested)
     }
 
     /// Whether the agent has a frozen process that it does not need now.

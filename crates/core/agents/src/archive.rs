@@ -42,7 +42,7 @@ impl JournalArchive {
             .iter()
             .filter_map(|step| step.result.as_ref()?.payload());
         results
-            .chain(self.stashes.iter().map(|stash| &stash.state))
+            .chain(self.stashes.iter().flat_map(|stash| stash.payloads()))
             .filter_map(Payload::blob)
     }
 

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     AgentRecord, AgentState, MessageRecord, Payload, RequestRecord, SharedKey, StashRecord,
-    StepRecord, StepResult, StepWait, Subscription, Text, TimerRecord,
+    StepRecord, StepResult, StepWait, Subscription, Text, TimerRecord, TurnArchive, TurnRecord,
 };
 
 /// The prefix of the store key of every [`Record`].
@@ -62,6 +62,15 @@ pub enum Record {
     /// An agent type.
     #[serde(rename = "y")]
     Type(Arc<crate::AgentType>),
+    /// A finished turn.
+    #[serde(rename = "n")]
+    Turn(Arc<TurnRecord>),
+    /// Archived turns.
+    #[serde(rename = "h")]
+    TurnArchive(Arc<TurnArchive>),
+    /// The ID of a key that encrypts masked values, which servers must therefore keep.
+    #[serde(rename = "e")]
+    SealingKey(u64),
 }
 
 /// Identifies a [`Record`], and prints as its store key.
@@ -87,6 +96,12 @@ pub enum RecordKey {
     KeyVersion,
     /// An agent type, by namespace and name.
     Type(Name, Name),
+    /// A finished turn, by number.
+    Turn(AgentId, u64),
+    /// Archived turns, by the number of the first.
+    TurnArchive(AgentId, u64),
+    /// An encryption key, by ID.
+    SealingKey(u64),
 }
 
 impl AgentChange {
@@ -110,8 +125,10 @@ impl RecordKey {
             | Self::Message(id, _)
             | Self::Timer(id, _)
             | Self::Subscription(id, _)
+            | Self::Turn(id, _)
+            | Self::TurnArchive(id, _)
             | Self::Request(id, _) => Some(*id),
-            Self::Key(..) | Self::KeyVersion | Self::Type(..) => None,
+            Self::Key(..) | Self::KeyVersion | Self::Type(..) | Self::SealingKey(_) => None,
         }
     }
 }
@@ -128,6 +145,9 @@ impl fmt::Display for RecordKey {
             Self::Subscription(id, topic) => write!(f, "{id}/u/{topic}"),
             Self::Request(id, request) => write!(f, "{id}/r/{request}"),
             Self::Key(namespace, key) => write!(f, "keys/{namespace}/{key}"),
+            Self::Turn(id, number) => write!(f, "{id}/n/{number:016x}"),
+            Self::TurnArchive(id, first) => write!(f, "{id}/h/{first:016x}"),
+            Self::SealingKey(key) => write!(f, "sealing-keys/{key:016x}"),
             Self::KeyVersion => f.write_str("key-version"),
             Self::Type(namespace, name) => write!(f, "types/{namespace}/{name}"),
         }
@@ -147,39 +167,39 @@ impl Record {
             Self::Request(r) => RecordKey::Request(r.agent, r.id),
             Self::Key(r) => RecordKey::Key(r.namespace.clone(), r.key.clone()),
             Self::KeyVersion(_) => RecordKey::KeyVersion,
+            Self::Turn(r) => RecordKey::Turn(r.message.agent, r.number),
+            Self::TurnArchive(r) => RecordKey::TurnArchive(r.agent, r.first),
+            Self::SealingKey(key) => RecordKey::SealingKey(*key),
             Self::Type(r) => RecordKey::Type(r.namespace.clone(), r.name.clone()),
         }
     }
 
     /// The JSON values in the record.
     pub fn payloads(&self) -> impl Iterator<Item = &Payload> {
-        let one = |payload| [payload, None, None];
+        let one = |payload| [payload, None, None, None];
         let payloads = match self {
             Self::Agent(r) => [
                 r.input.as_deref(),
                 r.methods.as_deref(),
                 r.result.as_deref(),
+                r.pending_upgrade().and_then(|it| it.methods.as_ref()),
             ],
             Self::Step(r) => one(match r.wait.as_deref() {
                 Some(StepWait::Approval { details, .. }) => details.as_ref(),
                 _ => r.result.as_ref().and_then(StepResult::payload),
             }),
-            Self::Stash(r) => one(Some(&r.state)),
             Self::Message(r) => one(Some(&r.body)),
             Self::Request(r) => one(r.outcome.iter().flatten().find_map(StepResult::payload)),
             Self::Key(r) => one(Some(&r.value)),
-            Self::Timer(_) | Self::Subscription(_) | Self::KeyVersion(_) | Self::Type(_) => {
-                one(None)
-            }
+            _ => one(None),
         };
-        let of_type = match self {
-            Self::Type(r) => Some(r.payloads()),
-            _ => None,
+        let lists = match self {
+            Self::Type(r) => r.payloads().collect(),
+            Self::Stash(r) => r.payloads().collect(),
+            Self::Turn(r) => r.payloads().collect(),
+            _ => Vec::new(),
         };
-        payloads
-            .into_iter()
-            .flatten()
-            .chain(of_type.into_iter().flatten())
+        payloads.into_iter().flatten().chain(lists)
     }
 
     /// Estimates the record's size in memory.
@@ -210,6 +230,7 @@ impl Record {
                         _ => r.result.as_ref().map_or(0, result_text),
                     }
             }
+            Self::Turn(r) => r.steps.len() * 512,
             Self::Request(r) => match &r.outcome {
                 Some(Ok(result)) => result_text(result),
                 Some(Err(error)) => error.message.len(),

@@ -88,6 +88,10 @@ pub enum AgentCommand {
     Archive(BlobRef, Arc<JournalArchive>),
     /// Loads archived journal records from this blob back into memory.
     Unarchive(BlobRef, Arc<JournalArchive>),
+    /// Replaces finished turns with the archive that durably holds them.
+    ArchiveTurns(Arc<crate::TurnArchive>),
+    /// Records that the key with this ID encrypts masked values.
+    UseSealingKey(u64),
     /// Compensates for a wall-clock jump: shifts the grace deadlines and usage timestamps of runs
     /// by this many milliseconds.
     ClockStepped(i64),
@@ -133,6 +137,8 @@ pub struct Upgrade {
     pub grace: Millis,
     /// Replaces the method schemas, if given.
     pub methods: Option<Payload>,
+    /// Whether the program must change now, although a turn is in progress.
+    pub interrupts_turn: bool,
 }
 
 /// The options for resuming an agent.
@@ -144,6 +150,10 @@ pub struct Resume {
     pub resolution: Option<Resolution>,
     /// Lets the program continue although its replay differs from the recorded steps.
     pub accept_divergence: bool,
+    /// Skips the added step that parked the agent. A `resolution` can give its result.
+    pub skip_added: bool,
+    /// Fails the turn in progress.
+    pub skip_turn: bool,
     /// The limits to change.
     pub budget: Budget,
 }

@@ -12,6 +12,7 @@ mod action;
 mod agent;
 mod archive;
 mod attention;
+mod capacity;
 mod change;
 mod command;
 mod decide;
@@ -30,6 +31,7 @@ mod result;
 mod status;
 mod step;
 mod table;
+mod turn;
 mod types;
 
 pub use action::{KeyWrite, NewChild, NewMessage, StepAction};
@@ -43,7 +45,7 @@ pub use command::{
 pub use decide::decide;
 pub use files::{AgentFiles, FileReport};
 pub use name::Text;
-pub use payload::{BlobKind, BlobRef, Payload};
+pub use payload::{BlobKind, BlobRef, MaskedPayload, Payload};
 pub use policy::{Backoff, StepOptions, StepPolicy};
 pub use prism_types::agent::{AgentName, Budget, Usage};
 pub use prism_types::{AgentId, Digest};
@@ -52,12 +54,13 @@ pub use receiver::{Rank, Receiver};
 pub use record::{MessageRecord, RequestRecord, SharedKey, StashRecord, Subscription, TimerRecord};
 pub use replay::{
     Divergence, ProgramEpochs, ReplayMark, ReplayOptions, ReplayRule, ReplayStage, ReplayTracker,
-    ReplayUpdate, ReplayVerdict, StepSummary,
+    ReplayUpdate, ReplayVerdict, SkippedStep, StepSummary,
 };
 pub use result::{ApprovalAnswer, ApprovalOutcome, KeyResult, StepError, StepResult};
 pub use status::{AgentCause, AgentPhase, AgentReason, AgentState};
 pub use step::{OnCrash, StepKind, StepRecord, StepState, StepWait};
 pub use table::AgentTable;
+pub use turn::{AgentTurns, OpenTurn, PendingUpgrade, TurnArchive, TurnRecord};
 pub use types::{
     AgentType, AgentTypeCommand, KeyedCall, NewVersion, RolloutHalt, RolloutPlan, ScheduleFiring,
     Trial, TrialTally, TypeMembership, TypeRollout, TypeSchedule, TypeTemplate, TypeVersion,

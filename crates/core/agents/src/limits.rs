@@ -13,6 +13,22 @@ pub const VERSIONS_KEPT: usize = 10;
 pub const CHILDREN_MAX: u32 = 1_000;
 /// Steps in a journal.
 pub const STEPS_MAX: u32 = 10_000;
+/// Steps that a resume adds to a full journal, so that the program can reach a stash.
+pub const EXTRA_STEPS: u32 = 1_000;
+/// Resumes that extend a full journal.
+pub const JOURNAL_EXTENSIONS_MAX: u8 = 10;
+/// Added steps that an operator can skip between two upgrades.
+pub const SKIPPED_STEPS_MAX: usize = 20;
+/// How long finished turns are kept.
+pub const TURN_RETENTION: Millis = Millis(30 * Millis::DAY.0);
+/// Finished turns that are kept for each agent.
+pub const TURNS_KEPT: u64 = 10_000;
+/// Steps that a finished turn shows.
+pub const TURN_STEPS_KEPT: usize = 50;
+/// Finished turns from which a busy agent's are archived without a delay.
+pub const TURNS_IN_MEMORY: u32 = 32;
+/// The longest delay that a failed attempt can ask for.
+pub const RETRY_AFTER_MAX: Millis = Millis::DAY;
 /// Unfinished steps in a journal.
 pub const OPEN_STEPS_MAX: u32 = 2_000;
 /// Fibers with a stash. The root fiber can always stash.

@@ -1,6 +1,6 @@
 //! JSON values, held inline or by digest.
 
-use prism_types::{Digest, Reason, Rejection};
+use prism_types::{AgentId, Digest, Reason, Rejection};
 use serde::{Deserialize, Serialize};
 
 use crate::Text;
@@ -73,6 +73,23 @@ pub enum Payload {
     /// Larger JSON. The blob must be durable before a command names it.
     #[serde(rename = "b")]
     Blob(Box<BlobRef>),
+    /// JSON that contained a secret.
+    #[serde(rename = "m")]
+    Masked(Box<MaskedPayload>),
+}
+
+/// A value whose secrets only the agent that recorded it may read.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MaskedPayload {
+    /// That agent.
+    #[serde(rename = "a")]
+    pub agent: AgentId,
+    /// The size of the masked JSON.
+    #[serde(rename = "n")]
+    pub size: u64,
+    /// A line with the encrypted parts, followed by the masked JSON.
+    #[serde(rename = "t")]
+    pub text: Payload,
 }
 
 impl Payload {
@@ -89,11 +106,12 @@ impl Payload {
         Self::of("null")
     }
 
-    /// The text, if it is inline.
+    /// The JSON that anyone may see, if it is inline.
     pub fn inline(&self) -> Option<&str> {
         match self {
             Self::Inline(text) => Some(text),
             Self::Blob(_) => None,
+            Self::Masked(masked) => Some(masked.text.inline()?.split_once('\n')?.1),
         }
     }
 
@@ -102,6 +120,16 @@ impl Payload {
         match self {
             Self::Inline(_) => None,
             Self::Blob(blob) => Some(**blob),
+            Self::Masked(masked) => masked.text.blob(),
+        }
+    }
+
+    /// The size of the JSON in bytes.
+    pub fn size(&self) -> u64 {
+        match self {
+            Self::Inline(text) => text.len() as u64,
+            Self::Blob(blob) => blob.size,
+            Self::Masked(masked) => masked.size,
         }
     }
 
@@ -109,7 +137,7 @@ impl Payload {
     pub fn check(&self) -> Result<(), Rejection> {
         let (size, limit) = match self {
             Self::Inline(text) => (text.len() as u64, INLINE_MAX as u64),
-            Self::Blob(blob) => (blob.size, PAYLOAD_MAX),
+            Self::Blob(_) | Self::Masked(_) => (self.size(), PAYLOAD_MAX),
         };
         if size <= limit {
             return Ok(());

@@ -18,6 +18,8 @@ pub struct StepOptions {
     pub peek: bool,
     /// Whether a `receive` is set aside when it loses a wait. Needs data format 4.
     pub may_set_aside: bool,
+    /// Whether the message of a `receive` starts a turn. Needs data format 5.
+    pub turn: bool,
 }
 
 /// How a step handles slow and failed attempts.

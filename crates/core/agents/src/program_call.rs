@@ -130,6 +130,8 @@ pub struct FinishStep {
     pub outcome: Result<Payload, StepError>,
     /// Whether an error allows another attempt.
     pub retry: bool,
+    /// The least delay before that attempt.
+    pub retry_after: Millis,
     /// The usage of this attempt.
     pub usage: Usage,
     /// Key writes. A version mismatch rejects the whole call.
@@ -149,8 +151,14 @@ pub struct NewStash {
     pub number: u64,
     /// The state.
     pub state: Payload,
+    /// See [`crate::StashRecord::changes`].
+    pub changes: Vec<Payload>,
+    /// See [`crate::StashRecord::request`].
+    pub request: u64,
     /// The full names of finished steps to keep.
     pub keep: Vec<Text>,
+    /// The outcome of the turn that the stash ends.
+    pub turn: Option<Result<Payload, StepError>>,
     /// The new directory version, if it changed.
     pub directory: Option<BlobRef>,
 }

@@ -130,6 +130,16 @@ impl AgentTable {
         of_agent(&self.stashes, agent)
     }
 
+    /// A fiber's stash, unless it is archived.
+    pub fn stash(&self, agent: AgentId, fiber: &str) -> Option<&Arc<StashRecord>> {
+        self.stashes.get(&(agent, fiber.into()))
+    }
+
+    /// The IDs of the keys that encrypt masked values.
+    pub fn sealing_keys(&self) -> impl Iterator<Item = u64> {
+        self.sealing_keys.iter().copied()
+    }
+
     /// An agent's mailbox, oldest first.
     pub fn messages(&self, agent: AgentId) -> impl Iterator<Item = &Arc<MessageRecord>> {
         of_agent(&self.messages, agent)
@@ -216,6 +226,9 @@ impl AgentTable {
             for blob in &agent.archives {
                 visit(&agent.namespace, BlobKind::Archive, *blob);
             }
+            for archive in self.turn_archives(agent.id) {
+                visit(&agent.namespace, BlobKind::Payload, archive.blob);
+            }
         }
     }
 
@@ -239,6 +252,14 @@ impl AgentTable {
                     .map(Record::Subscription),
             )
             .chain(self.requests.values().cloned().map(Record::Request))
+            .chain(self.turns.values().cloned().map(Record::Turn))
+            .chain(
+                self.turn_archives
+                    .values()
+                    .cloned()
+                    .map(Record::TurnArchive),
+            )
+            .chain(self.sealing_keys().map(Record::SealingKey))
             .chain(keys.cloned().map(Record::Key))
             .chain(self.record(&RecordKey::KeyVersion))
             .chain(self.types().cloned().map(Record::Type))
@@ -259,6 +280,11 @@ impl AgentTable {
             }
             RecordKey::Request(id, request) => Record::Request(self.request(id, request)?.clone()),
             RecordKey::Key(namespace, key) => Record::Key(self.key(&namespace, &key)?.clone()),
+            RecordKey::Turn(id, number) => Record::Turn(self.turns.get(&(id, number))?.clone()),
+            RecordKey::TurnArchive(id, first) => {
+                Record::TurnArchive(self.turn_archives.get(&(id, first))?.clone())
+            }
+            RecordKey::SealingKey(key) => Record::SealingKey(*self.sealing_keys.get(&key)?),
             RecordKey::KeyVersion if self.key_version == 0 => return None,
             RecordKey::KeyVersion => Record::KeyVersion(self.key_version),
             RecordKey::Type(namespace, name) => {

@@ -17,6 +17,19 @@ pub struct StashRecord {
     pub number: u64,
     /// The state.
     pub state: Payload,
+    /// Lists of changes to `state`, oldest first. Only the service reads them.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub changes: Vec<Payload>,
+    /// The short digest of the latest changes, which tells a resend from a stale request.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub request: u64,
+}
+
+impl StashRecord {
+    /// The state and its changes.
+    pub fn payloads(&self) -> impl Iterator<Item = &Payload> {
+        std::iter::once(&self.state).chain(&self.changes)
+    }
 }
 
 /// A message in a mailbox.

@@ -71,6 +71,9 @@ pub struct StepError {
     /// The program's name for the type of error.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kind: Option<Text>,
+    /// The encrypted message, if `message` had a secret masked.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sealed: Option<Text>,
 }
 
 impl StepError {
@@ -80,6 +83,7 @@ impl StepError {
             code,
             message: crate::name::truncate(message),
             kind: None,
+            sealed: None,
         }
     }
 

@@ -11,7 +11,7 @@ use prism_types::{AgentId, Id, JobId, Name, TimeMs};
 use crate::{
     AgentChange, AgentName, AgentRecord, AgentState, BlobRef, Digest, MessageRecord, Record,
     RecordKey, RequestRecord, SharedKey, StashRecord, StepRecord, StepState, StepWait,
-    Subscription, Text, TimerRecord,
+    Subscription, Text, TimerRecord, TurnArchive, TurnRecord,
 };
 
 pub(crate) type PerAgent<K, V> = BTreeMap<(AgentId, K), Arc<V>>;
@@ -29,6 +29,12 @@ pub struct AgentTable {
     pub(crate) subscriptions: PerAgent<Text, Subscription>,
     /// Calls from API clients, and the outcomes of approvals.
     pub(crate) requests: PerAgent<Id, RequestRecord>,
+    /// Finished turns, by number.
+    pub(crate) turns: PerAgent<u64, TurnRecord>,
+    /// Archived turns, by the number of the first.
+    pub(crate) turn_archives: PerAgent<u64, TurnArchive>,
+    /// The IDs of the keys that encrypt masked values.
+    pub(crate) sealing_keys: BTreeSet<u64>,
     pub(crate) namespaces: BTreeMap<Name, NamespaceEntry>,
     /// The last version given to any shared key. With one counter, a key that is deleted and created
     /// again never repeats a version.
@@ -49,6 +55,8 @@ pub struct AgentTable {
     pub(crate) finished: BTreeSet<(TimeMs, AgentId)>,
     /// Idle agents, by the time from which their journals may be moved out of memory.
     pub(crate) archivable: BTreeSet<(TimeMs, AgentId)>,
+    /// Agents by the time from which their finished turns may be moved out of memory.
+    pub(crate) turns_archivable: BTreeSet<(TimeMs, AgentId)>,
     /// Agents that need to run but whose journals are archived, each with the next archive to load.
     pub(crate) waking: BTreeSet<(AgentId, BlobRef)>,
     pub(crate) open_steps: BTreeSet<(AgentId, Text)>,
@@ -71,6 +79,8 @@ pub(crate) struct NamespaceEntry {
     pub bytes: u64,
     pub directory_bytes: u64,
     pub parked: BTreeSet<AgentId>,
+    /// The agents whose journal or state is near its limit.
+    pub filling: BTreeSet<AgentId>,
     /// The steps that wait for an approval.
     pub approvals: BTreeSet<(AgentId, Text)>,
 }
@@ -155,6 +165,12 @@ impl AgentTable {
                 }
                 deadline = Some(r.due);
             }
+            Record::Turn(r) => update_map(&mut self.turns, (r.message.agent, r.number), r, add),
+            Record::TurnArchive(r) => {
+                update_map(&mut self.turn_archives, (r.agent, r.first), r, add);
+                deadline = Some(r.expires());
+            }
+            Record::SealingKey(key) => update_set(&mut self.sealing_keys, *key, add),
             Record::Key(_) => {}
             Record::KeyVersion(version) => self.key_version = *version,
             Record::Type(r) => {
@@ -182,6 +198,9 @@ impl AgentTable {
         match record {
             Record::Agent(r) => {
                 update_map(&mut entry.agents, r.name.clone(), &r.id, add);
+                if r.is_filling() {
+                    update_set(&mut entry.filling, r.id, add);
+                }
                 entry.directory_bytes = match add {
                     true => entry.directory_bytes + r.directory_bytes(),
                     false => entry.directory_bytes.saturating_sub(r.directory_bytes()),
@@ -211,7 +230,9 @@ impl AgentTable {
     fn link_agent(&mut self, agent: &Arc<AgentRecord>, add: bool) {
         let id = agent.id;
         update_map(&mut self.agents, id, agent, add);
-        update_count(&mut self.programs, agent.program, add);
+        for program in agent.programs() {
+            update_count(&mut self.programs, program, add);
+        }
         update_count(&mut self.states, agent.state(), add);
         self.link_member(agent, add);
         if let Some(parent) = agent.parent {
@@ -227,6 +248,9 @@ impl AgentTable {
         }
         if let Some(at) = agent.archive_at() {
             update_set(&mut self.archivable, (at, id), add);
+        }
+        if let Some(at) = agent.archive_turns_at() {
+            update_set(&mut self.turns_archivable, (at, id), add);
         }
         if let Some(blob) = agent.archives.last().filter(|_| agent.needs_run()) {
             update_set(&mut self.waking, (id, *blob), add);

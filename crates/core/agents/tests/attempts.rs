@@ -120,3 +120,15 @@ fn a_timeout_fails_an_action() {
         assert_eq!(code(&w.step(a, first_of(&["x"]))), Reason::Timeout);
     }
 }
+
+#[test]
+fn an_attempt_can_ask_for_a_delay_beyond_the_longest_backoff() {
+    let (mut w, a) = running();
+    w.act(a, "model", A::Local);
+    let refusal = |it: &mut FinishStep| (it.outcome, it.retry_after) = (failure(), Millis(90_000));
+    w.call(a, finish_with("model", refusal));
+    w.advance(Millis(1_000));
+    assert_eq!(w.act(a, "model", A::Local).state, StepState::Retrying);
+    w.advance(Millis(89_000));
+    assert_eq!(w.act(a, "model", A::Local).state, StepState::Running);
+}

@@ -96,3 +96,23 @@ fn invalid_names_are_refused() {
         Reason::Invalid
     );
 }
+
+#[test]
+fn a_full_journal_has_a_warning_and_a_resume_makes_room_to_reach_a_stash() {
+    let (mut w, a) = running();
+    for number in 0..STEPS_MAX {
+        assert_eq!(w.table.filling().count(), usize::from(number >= 8_000));
+        w.act(a, &number.to_string(), A::SleepFor(Millis(0)));
+    }
+    assert_eq!(w.refuses(a, begin("last", A::Local)), Reason::JournalFull);
+    w.call(a, fail());
+    w.end(a, crash());
+    w.run(resume(a, None));
+    w.start(a);
+    w.local(a, "last");
+    w.call(a, stash("", 1));
+    assert_eq!(
+        (w.agent(a).capacity_warning(), w.agent(a).steps_max()),
+        (None, STEPS_MAX)
+    );
+}

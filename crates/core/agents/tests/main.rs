@@ -15,6 +15,7 @@ mod restored;
 mod stashes;
 mod steps;
 mod trees;
+mod turns;
 mod types;
 mod waiting;
 mod world;

@@ -56,6 +56,7 @@ impl Checked {
     fn upgraded(mut self) -> Self {
         let program = Digest::of(&self.w.agent(self.a).fence.to_be_bytes());
         let upgrade = Upgrade {
+            interrupts_turn: false,
             request: program,
             program,
             grace: GRACE,
@@ -452,4 +453,62 @@ fn an_abandoned_receive_gives_its_message_back() {
         run.call(receives("new"));
         assert_eq!(json(run.w.table.step(run.a, "new").unwrap())["body"], 7);
     }
+}
+
+/// A loop that has handled two messages and waits for a third, after an upgrade.
+fn upgraded_loop() -> Checked {
+    let mut c = recorded(&["setup"]);
+    for (at, step) in ["mail:1", "mail:2"].into_iter().enumerate() {
+        c.w.run(send("a", "1"));
+        c.call(loop_receive(at));
+        c.runs(&[step]);
+    }
+    c.call(loop_receive(2));
+    c.upgraded()
+}
+
+fn loop_receive(number: usize) -> P {
+    let name = format!("receive#{number}");
+    begin_with(&name, receive(None), |it| {
+        it.replay.rule = ReplayRule::Required
+    })
+}
+
+#[test]
+fn a_step_added_between_recorded_receives_parks_before_it_runs() {
+    let mut c = upgraded_loop();
+    c.runs(&["setup", "added-setup"]);
+    c.call(loop_receive(0));
+    c.runs(&["mail:1"]);
+    assert!(c.parks(request("sms#1")));
+    assert_eq!(&*c.w.agent(c.a).added_step().unwrap().name, "sms#1");
+    assert!(c.w.table.step(c.a, "sms#1").is_none());
+}
+
+#[test]
+fn a_skipped_step_runs_only_for_new_messages() {
+    let mut c = upgraded_loop();
+    c.call(loop_receive(0));
+    assert!(c.parks(request("sms#0")));
+    let skip = Resume {
+        skip_added: true,
+        ..Resume::default()
+    };
+    c.w.run(C::Resume(c.a, Box::new(skip)));
+    c.w.run(send("a", "1"));
+    let mut c = c.restarted();
+    let states = [0, 1, 2].map(|at| {
+        c.call(loop_receive(at));
+        let name = format!("sms#{at}");
+        c.call(request(&name));
+        c.w.table.step(c.a, &name).unwrap().state
+    });
+    assert_eq!(
+        states,
+        [
+            StepState::Completed,
+            StepState::Completed,
+            StepState::Running
+        ]
+    );
 }

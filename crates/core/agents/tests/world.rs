@@ -49,6 +49,7 @@ pub fn upgrade(id: AgentId) -> C {
     C::Upgrade(
         id,
         Box::new(Upgrade {
+            interrupts_turn: false,
             request: program,
             program,
             grace: GRACE,
@@ -124,6 +125,7 @@ pub fn cancel_fiber(fiber: &str) -> P {
 
 pub fn finish_with(name: &str, edit: impl FnOnce(&mut FinishStep)) -> P {
     let mut finish = FinishStep {
+        retry_after: Millis(0),
         name: name.into(),
         attempt: None,
         effect_key: None,
@@ -148,6 +150,9 @@ pub fn failure() -> Result<Payload, StepError> {
 
 pub fn new_stash(fiber: &str, number: u64) -> Box<NewStash> {
     Box::new(NewStash {
+        changes: Vec::new(),
+        request: 0,
+        turn: None,
         fiber: fiber.into(),
         number,
         state: Payload::null(),

@@ -45,6 +45,8 @@ crate::named_enum! {
         ImageReplication = "image_replication",
         /// Agents' data cannot be archived, repaired or collected.
         AgentStorage = "agent_storage",
+        /// The journal or state of an agent is near its limit.
+        AgentCapacity = "agent_capacity",
         /// A deleted workload's volumes cannot be removed.
         VolumeRemoval = "volume_removal",
         /// A node cannot remove old logs.

@@ -115,7 +115,7 @@ pub use workload::{
 };
 
 /// The newest format of stored cluster data that this build reads.
-pub const DATA_FORMAT: u32 = 4;
+pub const DATA_FORMAT: u32 = 5;
 
 /// String labels on nodes, jobs and sandboxes, in stable order.
 pub type Labels = std::collections::BTreeMap<String, String>;

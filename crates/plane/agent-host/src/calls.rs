@@ -28,7 +28,7 @@ pub(crate) fn outlives_client(call: &AgentCall) -> bool {
 }
 
 impl HostedRun {
-    /// Answers a call whose secrets are already masked.
+    /// Answers a call whose texts are already masked.
     pub async fn answer(self: &Arc<Self>, call: AgentCall) -> Result<AgentReply, Rejection> {
         let mut id = 0;
         self.activity

@@ -7,7 +7,8 @@ use std::{fs, io};
 
 use prism_agents::Digest;
 use prism_api::agent::{
-    CommandAction, CommandResult, FinishBody, FinishError, Json, StepCall, StepState, StepView,
+    AgentCall, CommandAction, CommandResult, FinishBody, FinishError, Json, StepCall, StepState,
+    StepView,
 };
 use prism_protocol::HostCall;
 use prism_types::{Reason, Rejection};
@@ -168,8 +169,12 @@ impl HostedRun {
                 })?;
                 sandbox.start_command(command).await?;
             }
-            self.supervise_command(&record.step, record.id(), OUTPUT_MAX + self.mask.longest())
-                .await
+            self.supervise_command(
+                &record.step,
+                record.id(),
+                OUTPUT_MAX + self.mask().longest(),
+            )
+            .await
         };
         let output = output.await;
         if let Err(error) = &output
@@ -180,7 +185,7 @@ impl HostedRun {
                 return Err(error.clone());
             }
             let (step, mut message) = (record.step.clone(), error.message.clone());
-            self.mask.text(&mut message);
+            self.mask().text(&mut message);
             self.notify(HostCall::Interrupted { step, message }).await;
             // The step stays open here until the run ends, so that its partial writes are not saved.
             return std::future::pending().await;
@@ -200,15 +205,12 @@ impl HostedRun {
         record: &CommandRecord,
         output: Result<CommandOutput, Rejection>,
     ) -> Result<StepView, Rejection> {
-        let error = output.as_ref().err().map(|error| {
-            let mut message = error.message.clone();
-            self.mask.text(&mut message);
-            FinishError {
-                kind: None,
-                message,
-                retry: Some(false),
-                timed_out: (error.reason == Reason::Timeout).then_some(true),
-            }
+        let error = output.as_ref().err().map(|error| FinishError {
+            kind: None,
+            message: error.message.clone(),
+            retry: Some(false),
+            timed_out: (error.reason == Reason::Timeout).then_some(true),
+            retry_after: None,
         });
         let result = output.ok().map(|output| {
             Json::of(&CommandResult {
@@ -216,8 +218,8 @@ impl HostedRun {
                 timed_out: output.timed_out,
                 truncated: output.truncated
                     || output.stdout.len().max(output.stderr.len()) > OUTPUT_MAX,
-                stdout: self.mask.tail(output.stdout, OUTPUT_MAX),
-                stderr: self.mask.tail(output.stderr, OUTPUT_MAX),
+                stdout: self.mask().tail(output.stdout, OUTPUT_MAX),
+                stderr: self.mask().tail(output.stderr, OUTPUT_MAX),
             })
         });
         let finish = FinishBody {
@@ -230,10 +232,13 @@ impl HostedRun {
             set: None,
             send: None,
         };
-        let mut view = self
-            .finish_local(Box::new(finish), HostCall::Program)
-            .await?;
-        include_result(&mut view, result);
+        let mut call = AgentCall::Finish(Box::new(finish));
+        let masked_result = self.adapt_to_servers(&mut call).await?;
+        let AgentCall::Finish(finish) = call else {
+            unreachable!("masking keeps the kind of a call");
+        };
+        let mut view = self.finish_local(finish, HostCall::Program).await?;
+        include_result(&mut view, masked_result.or(result));
         Ok(view)
     }
 }

@@ -58,8 +58,10 @@ impl HostedRun {
             fence: self.config.fence,
             call: call.clone(),
             directory,
+            secrets: Some(self.secrets_for(call)),
         };
-        self.leader.call(request).await
+        let reply = self.leader.call(request).await?;
+        Ok(self.learn_secrets(reply))
     }
 
     /// Resends until the leader answers. The run's lease bounds the wait.
@@ -100,6 +102,8 @@ impl HostedRun {
             HostReply::Status(status) => {
                 let keep_warm_ms = status.keep_warm.map_or(0, |time| time.0);
                 self.keep_warm_ms.store(keep_warm_ms, Ordering::Relaxed);
+                self.turns_supported
+                    .fetch_or(status.supports_turns, Ordering::Relaxed);
                 Ok(status)
             }
             _ => Err(unexpected_reply()),
@@ -126,7 +130,7 @@ pub(crate) fn program_reply(reply: HostReply) -> Result<Option<AgentReply>, Reje
         HostReply::Program(reply) => Ok(Some(*reply)),
         HostReply::Done => Ok(Some(AgentReply::Done)),
         HostReply::Held => Ok(None),
-        HostReply::Status(_) => Err(unexpected_reply()),
+        HostReply::Status(_) | HostReply::Unmasked(..) => Err(unexpected_reply()),
     }
 }
 

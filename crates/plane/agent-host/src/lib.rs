@@ -14,7 +14,7 @@ mod idle;
 mod leader;
 mod limits;
 mod local_step;
-mod mask;
+mod masking;
 mod monitor;
 mod oversized;
 mod ports;
@@ -29,7 +29,6 @@ mod timeouts;
 mod warnings;
 
 pub use host::{AgentHost, Discard, RunPaths};
-pub use mask::SecretMask;
 pub use ports::{CommandOutput, LeaderLink, RunSandbox, SandboxCommand};
 pub use run::RunConfig;
 pub use server::SOCKET_NAME;

@@ -228,7 +228,7 @@ impl HostedRun {
             return Err(Rejection::new(Reason::WrongState, message));
         }
         let (run, streams) = (self.clone(), self.streams.clone().lock_owned().await);
-        blocking(move || streams.append(&body, effect_key, &run.mask)).await
+        blocking(move || streams.append(&body, effect_key, &run.mask())).await
     }
 
     pub async fn flush_stream(
@@ -239,7 +239,7 @@ impl HostedRun {
     ) {
         let (run, streams) = (self.clone(), self.streams.clone().lock_owned().await);
         if let Err(error) =
-            blocking(move || streams.flush(&step, attempt, succeeded, &run.mask)).await
+            blocking(move || streams.flush(&step, attempt, succeeded, &run.mask())).await
         {
             tracing::warn!(agent = %self.config.agent, %error, "cannot flush a step's stream");
         }

@@ -75,6 +75,7 @@ impl HostedRun {
         let finish = FinishBody {
             result: None,
             error: Some(FinishError {
+                retry_after: None,
                 kind: None,
                 message: error.message,
                 retry: Some(false),

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::{fmt, io};
 
+use prism_api::agent::SecretMask;
 use prism_checkpoint::{AgentDirectory, BlobClient, DirectoryOptions, RootLayout};
 use prism_types::{AgentId, InstanceId, Millis, Reason, Rejection};
 use tokio::net::UnixListener;
@@ -15,7 +16,6 @@ use tokio_util::sync::CancellationToken;
 use crate::activity::RunActivity;
 use crate::check_speed::CheckSpeed;
 use crate::limits::RunLimits;
-use crate::mask::SecretMask;
 use crate::stream::StreamFiles;
 use crate::{LeaderLink, RunSandbox, server};
 
@@ -51,7 +51,7 @@ impl fmt::Debug for RunConfig {
 pub(crate) struct HostedRun {
     pub config: RunConfig,
     pub leader: Arc<dyn LeaderLink>,
-    pub mask: SecretMask,
+    pub mask: parking_lot::Mutex<Arc<SecretMask>>,
     pub activity: watch::Sender<RunActivity>,
     /// One permit, held by the open step that declared writes or by a save outside a step.
     pub writer: Arc<Semaphore>,
@@ -72,6 +72,8 @@ pub(crate) struct HostedRun {
     pub keep_warm_ms: AtomicU64,
     /// Whether the servers are known to have the `replay` feature.
     pub replay_supported: AtomicBool,
+    /// Likewise for `turns`.
+    pub turns_supported: AtomicBool,
     /// Ends all work for the run.
     pub released: CancellationToken,
     /// Ends the work that needs a live program. A release implies it.
@@ -93,7 +95,7 @@ impl HostedRun {
         };
         let released = CancellationToken::new();
         Arc::new(Self {
-            mask: SecretMask::new(config.sandbox.secret_patterns()),
+            mask: Arc::new(SecretMask::new(config.sandbox.secret_patterns())).into(),
             config,
             leader,
             activity: watch::Sender::new(RunActivity::default()),
@@ -109,6 +111,7 @@ impl HostedRun {
             frozen: AtomicBool::new(false),
             keep_warm_ms: AtomicU64::new(0),
             replay_supported: AtomicBool::new(false),
+            turns_supported: AtomicBool::new(false),
             exited: released.child_token(),
             released,
         })

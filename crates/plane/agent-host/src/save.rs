@@ -113,7 +113,7 @@ impl HostedRun {
             Reason::Fenced | Reason::Cancelled | Reason::WrongState | Reason::NotFound
         ) {
             let mut message = error.message;
-            self.mask.text(&mut message);
+            self.mask().text(&mut message);
             self.notify(HostCall::SaveFailed { message }).await;
         }
     }
@@ -122,7 +122,7 @@ impl HostedRun {
     async fn report_blocked_save(&self, error: &Rejection) {
         if is_transient(error) {
             let mut message = error.message.clone();
-            self.mask.text(&mut message);
+            self.mask().text(&mut message);
             _ = self
                 .send_once(&HostCall::SaveBlocked { message }, None)
                 .await;

@@ -167,14 +167,16 @@ impl SocketClient {
         let (name, size, client) = (name.to_owned(), body.len(), self.clone());
         let parse = move || {
             let mut call = AgentCall::parse(&name, &body)?;
-            client.run.mask.set_preview(&mut call);
-            let masked_result = client.run.mask.call(&mut call);
-            Ok::<_, Rejection>((call, masked_result, memory))
+            let mask = client.run.mask();
+            mask.set_preview(&mut call);
+            mask.texts(&mut call);
+            Ok::<_, Rejection>((call, memory))
         };
-        let (call, masked_result, memory) = match size {
+        let (mut call, memory) = match size {
             ..=INLINE_PARSE_MAX => parse()?,
             _ => blocking(parse).await?,
         };
+        let masked_result = self.run.adapt_to_servers(&mut call).await?;
         if !outlives_client(&call) {
             return self.run.answer(call).await;
         }

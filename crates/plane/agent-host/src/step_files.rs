@@ -244,7 +244,7 @@ impl HostedRun {
         if let Some(files) = files.ok().filter(|files| !files.is_empty()) {
             warning = format!("{warning} (changed: {})", files.join(", "));
         }
-        self.mask.text(&mut warning);
+        self.mask().text(&mut warning);
         self.notify(HostCall::Warn {
             warnings: vec![warning],
         })

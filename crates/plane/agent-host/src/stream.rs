@@ -12,8 +12,8 @@ use prism_fs::{AtomicWrite, Durability};
 use prism_protocol::StreamWriter;
 use prism_types::{Id, Reason, Rejection};
 
-use crate::mask::SecretMask;
 use crate::run::io_error;
+use prism_api::agent::SecretMask;
 
 /// The attempt and the visible length, as little-endian 32-bit numbers.
 const HEADER: u64 = 8;

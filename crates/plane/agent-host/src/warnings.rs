@@ -56,7 +56,7 @@ impl HostedRun {
         let mut warnings = found.clone();
         warnings.retain(|warning| !self.activity.borrow().warnings.contains(warning));
         for warning in &mut warnings {
-            self.mask.text(warning);
+            self.mask().text(warning);
         }
         if !warnings.is_empty() {
             tracing::warn!(agent = %self.config.agent, ?warnings, "an agent has files that are not saved");

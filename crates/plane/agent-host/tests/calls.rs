@@ -47,7 +47,37 @@ async fn bad_requests_do_not_reach_the_leader() {
 }
 
 #[tokio::test]
-async fn finish_returns_a_masked_result() {
+async fn a_leader_that_encrypts_gets_the_result_unchanged_with_the_secrets() {
+    let run = TestRun::start(None).await;
+    run.leader
+        .0
+        .send_modify(|journal| journal.supports_turns = true);
+    run.begin("a", None).await;
+    run.call("finish", r#"{"name":"a","result":"secret"}"#)
+        .await;
+    let journal = run.leader.0.borrow();
+    let Some(HostCall::Program(call)) = journal.calls.last() else {
+        panic!("{:?}", journal.calls);
+    };
+    assert!(
+        serde_json::to_string(call)
+            .unwrap()
+            .contains(r#""result":"secret""#)
+    );
+    assert_eq!(journal.secrets, [b"secret"]);
+}
+
+#[tokio::test]
+async fn an_older_leader_gets_no_turn_that_it_would_ignore() {
+    let run = TestRun::start(None).await;
+    let reply = run
+        .call("stash", r#"{"number":1,"state":1,"turn":{}}"#)
+        .await;
+    assert_eq!(reply["reason"], "unsupported");
+}
+
+#[tokio::test]
+async fn finish_returns_the_masked_result_that_an_older_leader_gets() {
     let run = TestRun::start(None).await;
     run.begin("a", None).await;
     let step = run

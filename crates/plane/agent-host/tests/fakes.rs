@@ -18,6 +18,9 @@ pub struct Journal {
     pub steps: BTreeMap<String, (StepState, Option<bool>)>,
     pub directory: Option<BlobRef>,
     pub keep_warm: Option<Millis>,
+    pub supports_turns: bool,
+    /// The secrets that came with the last call.
+    pub secrets: Vec<Vec<u8>>,
     /// Replaces every answer while it is set.
     pub outage: Option<Result<HostReply, Rejection>>,
 }
@@ -25,6 +28,7 @@ pub struct Journal {
 impl Journal {
     fn answer(&mut self, request: HostRequest) -> Result<HostReply, Rejection> {
         self.calls.push(request.call.clone());
+        self.secrets = Vec::from_iter(request.secrets.iter().flatten().map(|it| it.0.to_vec()));
         if let Some(answer) = &self.outage {
             return answer.clone();
         }
@@ -49,6 +53,7 @@ impl Journal {
                 HostReply::Status(RunStatus {
                     directory: self.directory,
                     supports_replay: true,
+                    supports_turns: self.supports_turns,
                     ignore: Vec::new(),
                     keep_warm: self.keep_warm,
                     open_steps,

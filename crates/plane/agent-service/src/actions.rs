@@ -28,7 +28,7 @@ impl AgentService {
         if let Some(refusal) = self.refuse_action(context, action).await? {
             return Ok(refusal);
         }
-        let store = self.payloads(&context.namespace);
+        let store = self.payloads_of(context);
         let new_job = || {
             let (ms, entropy) = self.control.new_id_parts();
             JobId::new(ms, entropy)
@@ -91,7 +91,10 @@ impl AgentService {
             })
             .await;
         if let Some(callee) = &callee {
-            match self.check_call(callee, &call.method, &call.body).await {
+            match self
+                .check_call(callee, &call.method, &store.masked(&call.body))
+                .await
+            {
                 Err(error) if !error.retryable => {
                     return Ok(StepAction::Rejected(StepKind::Call, error.into()));
                 }
@@ -114,17 +117,14 @@ impl AgentService {
         reply: &ReplyAction,
     ) -> Result<(Id, Result<Payload, StepError>)> {
         let call = parse_id("reply.call", &reply.call)?;
+        let (id, store) = (context.caller.agent, self.payloads_of(context));
         let outcome = match &reply.result {
             None => Err(StepError::new(
                 Reason::StepFailed,
                 reply.error.as_deref().unwrap_or_default(),
             )),
-            Some(result) => match self.check_reply(context.caller.agent, call, result).await {
-                Ok(()) => {
-                    self.payloads(&context.namespace)
-                        .store_outcome(result)
-                        .await?
-                }
+            Some(result) => match self.check_reply(id, call, &store.masked(result)).await {
+                Ok(()) => store.store_outcome(result).await?,
                 Err(error) if error.retryable => return Err(error),
                 Err(error) => Err(error.into()),
             },

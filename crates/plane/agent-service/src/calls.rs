@@ -2,14 +2,13 @@
 
 use std::time::Duration;
 
-use prism_agents::limits::INLINE_MAX;
 use prism_agents::{
-    AgentCommand, BeginStep, BlobRef, Caller, CommandReply, Digest, FinishStep, NewStash, OnCrash,
-    ProgramCall, StepAction, StepError, StepResult, Text,
+    AgentCommand, BeginStep, BlobRef, Caller, CommandReply, Digest, FinishStep, OnCrash,
+    ProgramCall, StepAction, StepResult, Text,
 };
 use prism_api::agent::{
-    self as api, Action, AgentCall, AgentReply, FinishBody, StashBody, StashReply, StepCall,
-    WaitBody,
+    self as api, Action, AgentCall, AgentReply, FinishBody, StashReply, StepCall, WaitBody,
+    turns_unsupported,
 };
 use prism_state::State;
 use prism_types::Reason;
@@ -17,10 +16,7 @@ use prism_types::Reason;
 use crate::blocked_saves::SavedItem;
 use crate::long_poll::POLL_MAX;
 use crate::service::invalid;
-use crate::{AgentService, CallContext, Result, actions, payloads, step_options, views};
-
-/// Bytes in all stashes of an agent, which `start` returns in one reply.
-const STASHES_MAX: u64 = 24 << 20;
+use crate::{AgentService, CallContext, Result, actions, step_options, views};
 
 type CallResult = Result<Option<AgentReply>>;
 
@@ -47,7 +43,10 @@ impl AgentService {
         call: AgentCall,
         directory: Option<BlobRef>,
     ) -> CallResult {
-        let store = self.payloads(&context.namespace);
+        if call.uses_turns() && !self.supports_turns().await {
+            return Err(turns_unsupported());
+        }
+        let store = self.payloads_of(context);
         let mut call = match call {
             AgentCall::Start(start) => {
                 let methods = store.store_methods(start.methods.as_ref()).await?;
@@ -71,7 +70,7 @@ impl AgentService {
             }
             AgentCall::Wait(wait) => return self.wait(context, wait).await,
             AgentCall::Query(query) => return Box::pin(self.query(context, query)).await,
-            AgentCall::Stash(stash) => self.stash(context, stash, directory).await?,
+            AgentCall::Stash(stash) => Box::pin(self.stash(context, *stash, directory)).await?,
             AgentCall::CancelSteps(cancel) => self.cancellation(cancel, directory).await?,
             AgentCall::Checkpoint => ProgramCall::Checkpoint(directory),
             AgentCall::Complete(complete) => ProgramCall::Complete {
@@ -106,11 +105,11 @@ impl AgentService {
                     ..context.caller
                 }))
                 .await?;
-                let start = Box::pin(self.start_reply(id, fence)).await;
+                let start = Box::pin(self.start_reply(context, fence)).await;
                 AgentReply::Start(self.park_if_lost(id, "the input or a stash", start).await?)
             }
-            CommandReply::Step(step) => AgentReply::Step(
-                match self.payloads(&context.namespace).step_view(&step).await {
+            CommandReply::Step(step) => {
+                AgentReply::Step(match self.payloads_of(context).step_view(&step).await {
                     Ok(view) => view,
                     failed => {
                         self.park_if_lost(
@@ -120,8 +119,8 @@ impl AgentService {
                         )
                         .await?
                     }
-                },
-            ),
+                })
+            }
             CommandReply::Stashed(number) => AgentReply::Stash(StashReply { number }),
             _ => AgentReply::Done,
         }))
@@ -135,7 +134,7 @@ impl AgentService {
         };
         let begin = Box::new(BeginStep {
             name: step.name.as_str().into(),
-            input: Digest::of(step.canonical_input().as_bytes()),
+            input: input_digest(context, step),
             preview: preview(context, step),
             token: step.token.as_deref().map(Text::from),
             stash: step.stash,
@@ -168,7 +167,7 @@ impl AgentService {
         error_code: Reason,
         directory: Option<BlobRef>,
     ) -> CallResult {
-        let store = self.payloads(&context.namespace);
+        let store = self.payloads_of(context);
         self.check_writes(context, &body).await?;
         let (result, usage) = (
             body.result.unwrap_or_default(),
@@ -182,7 +181,8 @@ impl AgentService {
         };
         let outcome = match &body.error {
             Some(error) => {
-                Err(StepError::new(error_code, &error.message).with_kind(error.kind.as_deref()))
+                let failure = Box::pin(store.step_error(error_code, &error.message)).await?;
+                Err(failure.with_kind(error.kind.as_deref()))
             }
             None => store.store_outcome(&result).await?,
         };
@@ -195,6 +195,9 @@ impl AgentService {
                 .map(|key| actions::parse_id("effect_key", &key))
                 .transpose()?,
             outcome,
+            retry_after: (body.error.as_ref())
+                .and_then(|error| Some(error.retry_after?.0))
+                .unwrap_or_default(),
             retry: body.error.is_some_and(|error| error.retry != Some(false)),
             usage: step_options::usage(&usage)?,
             set: Vec::new(),
@@ -253,34 +256,17 @@ impl AgentService {
             reply => self.to_reply(context, reply).await,
         }
     }
+}
 
-    async fn stash(
-        &self,
-        context: &CallContext,
-        body: StashBody,
-        directory: Option<BlobRef>,
-    ) -> Result<ProgramCall> {
-        let (fiber, size) = (body.fiber.unwrap_or_default(), body.state.as_str().len());
-        // A stash replaces those of its sub-fibers, so the root's always fits.
-        if !fiber.is_empty() && size > INLINE_MAX {
-            let prefix = format!("{fiber}/");
-            let kept = |s: &State| -> u64 {
-                let all = s.agents().stashes(context.caller.agent);
-                let others =
-                    all.filter(|stash| *stash.fiber != fiber && !stash.fiber.starts_with(&prefix));
-                others.map(|stash| payloads::size(&stash.state)).sum()
-            };
-            let total = self.control.read(kept).await + size as u64;
-            payloads::check_size("all stashes of an agent", total, STASHES_MAX)?;
-        }
-        Ok(ProgramCall::Stash(Box::new(NewStash {
-            fiber: fiber.into(),
-            number: body.number,
-            state: self.payloads(&context.namespace).store(&body.state).await?,
-            keep: texts(body.keep.unwrap_or_default()),
-            directory,
-        })))
+/// Digests the masked action, as earlier versions did.
+fn input_digest(context: &CallContext, step: &StepCall) -> Digest {
+    let mut step = std::borrow::Cow::Borrowed(step);
+    if let Some(secrets) = context.secrets.as_ref().filter(|it| !it.mask.is_empty())
+        && let Some(action) = &mut step.to_mut().action
+    {
+        secrets.mask.action_value(action);
     }
+    Digest::of(step.canonical_input().as_bytes())
 }
 
 /// Only a run's host knows its secrets, so the input from an older host gets no preview.

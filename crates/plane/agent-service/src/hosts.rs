@@ -9,14 +9,15 @@ use prism_agents::{
     AgentCommand, AgentReason, AgentRecord, BlobRef, Caller, CommandReply, FileReport, ProgramCall,
     StepState,
 };
-use prism_api::agent::{AgentCall, AgentReply};
+use prism_api::agent::{AgentCall, AgentReply, SecretMask};
 use prism_control::AgentHandler;
-use prism_protocol::{HostCall, HostReply, HostRequest, OpenStep, RunStatus};
+use prism_protocol::{HostCall, HostReply, HostRequest, OpenStep, RedactedBytes, RunStatus};
 use prism_state::State;
 use prism_types::{AgentId, InstanceId, Name, NodeId, Reason, Rejection};
 
 use crate::blocked_saves::SavedItem;
 use crate::calls::texts;
+use crate::sealing::CallSecrets;
 use crate::service::invalid;
 use crate::{AgentService, CallContext, Result};
 
@@ -68,13 +69,30 @@ impl AgentService {
             )?;
             self.charge_directory(caller, &namespace, version).await?;
         }
+        let patterns = request.secrets.iter().flatten().map(|it| it.0.to_vec());
+        let secrets = Arc::new(CallSecrets {
+            mask: SecretMask::new(patterns.collect()),
+            ..CallSecrets::default()
+        });
+        let has_older_host = request.secrets.is_none();
         let context = CallContext {
             caller,
             namespace,
             token: None,
+            secrets: Some(secrets.clone()),
+            has_older_host,
         };
-        self.answer_host(node, context, request.call, directory)
-            .await
+        let reply = self
+            .answer_host(node, context, request.call, directory)
+            .await?;
+        let revealed = std::mem::take(&mut *secrets.revealed.0.lock());
+        Ok(match reply {
+            HostReply::Program(reply) if !revealed.is_empty() && !has_older_host => {
+                let revealed = revealed.into_iter().map(|it| RedactedBytes(it.into()));
+                HostReply::Unmasked(reply, revealed.collect())
+            }
+            reply => reply,
+        })
     }
 
     /// `directory` is already durable.
@@ -212,6 +230,7 @@ fn status(state: &State, node: NodeId, caller: Caller) -> Result<HostReply> {
         directory: agent.directory,
         keep_warm: state.agent_keep_warm(agent),
         supports_replay: crate::replays::has_replay_format(state),
+        supports_turns: crate::replays::has_turn_format(state),
         ignore: state
             .agent_program(agent)
             .map(|program| program.ignore.clone())

@@ -9,7 +9,7 @@ use prism_state::State;
 use prism_types::{AgentId, Name, Reason, Rejection};
 
 use crate::service::find;
-use crate::{AgentService, Result, views};
+use crate::{AgentService, CallContext, Result, views};
 
 impl AgentService {
     /// All steps of an agent, in no particular order.
@@ -29,6 +29,14 @@ impl AgentService {
         &self,
         id: AgentId,
     ) -> Result<(Arc<AgentRecord>, BTreeMap<String, StashView>)> {
+        self.stashes_for(id, None).await
+    }
+
+    async fn stashes_for(
+        &self,
+        id: AgentId,
+        context: Option<&CallContext>,
+    ) -> Result<(Arc<AgentRecord>, BTreeMap<String, StashView>)> {
         let in_memory = |s: &State| {
             find(s, id).map(|agent| {
                 (
@@ -41,9 +49,10 @@ impl AgentService {
         for blob in &agent.archives {
             records.extend(self.read_archive(&agent.namespace, *blob).await?.stashes);
         }
+        let store = context.map_or(self.payloads(&agent.namespace), |it| self.payloads_of(it));
         let mut stashes = BTreeMap::new();
         for stash in records {
-            let state = self.payloads(&agent.namespace).load(&stash.state).await?;
+            let state = store.load_stash(&stash).await?;
             stashes.insert(
                 stash.fiber.to_string(),
                 StashView {
@@ -56,8 +65,9 @@ impl AgentService {
     }
 
     /// The state that the run with this fence recovers from.
-    pub async fn start_reply(&self, id: AgentId, fence: u64) -> Result<StartReply> {
-        let (agent, stashes) = self.stashes(id).await?;
+    pub async fn start_reply(&self, context: &CallContext, fence: u64) -> Result<StartReply> {
+        let id = context.caller.agent;
+        let (agent, stashes) = self.stashes_for(id, Some(context)).await?;
         let input = self
             .payloads(&agent.namespace)
             .load_optional(agent.input.as_deref())
@@ -69,7 +79,10 @@ impl AgentService {
         let open_steps = Vec::from_iter(open.map(|step| views::step(step, None)));
         let queries = agent.queries.iter().flat_map(|names| names.iter());
         Ok(StartReply {
-            features: self.control.read(crate::replays::features).await,
+            features: self
+                .control
+                .read(|s| crate::replays::features(s, context))
+                .await,
             open_steps,
             history: history(&steps),
             queries: Vec::from_iter(queries.map(ToString::to_string)),

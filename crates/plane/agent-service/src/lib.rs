@@ -21,13 +21,17 @@ mod queries;
 mod replays;
 mod rights;
 mod schema;
+mod sealing;
 mod service;
+mod stashes;
 mod step_options;
+mod turns;
 pub mod views;
 
 pub use actions::{CALL_TIMEOUT, budget};
 pub use job_steps::{JobAdmission, JobRequest};
 pub use payloads::PayloadStore;
 pub use service::{AgentService, CallContext};
+pub use turns::TurnSelector;
 
 type Result<T, E = prism_types::Rejection> = std::result::Result<T, E>;

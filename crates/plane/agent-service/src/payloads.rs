@@ -1,31 +1,60 @@
 //! Stores and loads JSON values, inline or as blobs.
 
-use bytes::Bytes;
-use prism_agents::limits::{INLINE_MAX, PAYLOAD_MAX};
-use prism_agents::{Payload, StepError, StepResult};
-use prism_api::agent::Json;
-use prism_control::Control;
-use prism_types::{Name, Reason, Rejection};
+use std::borrow::Cow;
 
-use crate::Result;
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use prism_agents::limits::{INLINE_MAX, PAYLOAD_MAX};
+use prism_agents::{MaskedPayload, Payload, StepError, StepResult};
+use prism_api::agent::Json;
+use prism_types::{AgentId, Name, Reason, Rejection};
+
+use crate::sealing::CallSecrets;
 use crate::service::{internal, invalid};
+use crate::{AgentService, Result};
 
 /// The JSON values of one namespace. Propose a stored value promptly, because unreferenced blobs are collected.
 #[derive(Clone, Copy, Debug)]
 pub struct PayloadStore<'a> {
-    pub(crate) control: &'a Control,
+    pub(crate) service: &'a AgentService,
     pub(crate) namespace: &'a Name,
+    /// Set for a call of a hosted run. Its secrets are masked, and its agent's own values unmasked.
+    pub(crate) run: Option<(AgentId, &'a CallSecrets)>,
 }
 
 impl PayloadStore<'_> {
     /// Makes a value durable, unless it is small enough to be inline.
     pub async fn store(self, value: &Json) -> Result<Payload> {
-        let text = value.as_str();
+        check_size("a value", value.as_str().len() as u64, PAYLOAD_MAX)?;
+        match (self.run, Box::pin(self.seal(value)).await?) {
+            (Some((agent, _)), Some((line, masked))) => {
+                let text = format!("{line}\n{masked}");
+                check_size(
+                    "a value with its secrets",
+                    text.len() as u64,
+                    2 * PAYLOAD_MAX,
+                )?;
+                Ok(Payload::Masked(Box::new(MaskedPayload {
+                    agent,
+                    size: masked.as_str().len() as u64,
+                    text: self.store_text(&text).await?,
+                })))
+            }
+            _ => self.store_text(value.as_str()).await,
+        }
+    }
+
+    /// The value as everyone but its author sees it.
+    pub(crate) fn masked(self, value: &Json) -> Cow<'_, Json> {
+        let masked = self.run.and_then(|(_, secrets)| secrets.mask.json(value));
+        masked.map_or(Cow::Borrowed(value), |(masked, _)| Cow::Owned(masked))
+    }
+
+    async fn store_text(self, text: &str) -> Result<Payload> {
         if text.len() <= INLINE_MAX {
             return Ok(Payload::Inline(text.into()));
         }
-        check_size("a value", text.len() as u64, PAYLOAD_MAX)?;
-        let blobs = self.control.blobs();
+        let blobs = self.service.control.blobs();
         // Boxed to keep the futures of calls with only inline values small.
         Ok(
             Box::pin(blobs.put(self.namespace, Bytes::copy_from_slice(text.as_bytes())))
@@ -61,11 +90,29 @@ impl PayloadStore<'_> {
         match payload {
             Payload::Inline(text) => Ok(text.to_string()),
             Payload::Blob(blob) => {
-                let blobs = self.control.blobs();
+                let blobs = self.service.control.blobs();
                 let bytes = Box::pin(blobs.get(self.namespace, **blob)).await?;
                 String::from_utf8(bytes.into()).map_err(internal)
             }
+            Payload::Masked(masked) => self.masked_text(masked).await,
         }
+    }
+
+    fn masked_text<'b>(self, masked: &'b MaskedPayload) -> BoxFuture<'b, Result<String>>
+    where
+        Self: 'b,
+    {
+        Box::pin(async move {
+            let text = self.text(&masked.text).await?;
+            let parts = text.split_once('\n').unwrap_or_default();
+            match self.run.filter(|(agent, _)| *agent == masked.agent) {
+                Some((agent, secrets)) => {
+                    let original = self.service.unmask(agent, parts, &secrets.revealed).await?;
+                    Ok(original.into_string())
+                }
+                None => Ok(parts.1.to_owned()),
+            }
+        })
     }
 
     /// Loads a value.
@@ -88,13 +135,6 @@ impl PayloadStore<'_> {
             None => "null".to_owned(),
         };
         Json::new(result.to_json(&text)).map_err(internal)
-    }
-}
-
-pub(crate) fn size(payload: &Payload) -> u64 {
-    match payload {
-        Payload::Inline(text) => text.len() as u64,
-        Payload::Blob(blob) => blob.size,
     }
 }
 

@@ -53,7 +53,7 @@ impl AgentService {
             }
         };
         let id = message.call.unwrap_or_default();
-        match self.payloads(&context.namespace).load(&message.body).await {
+        match self.payloads_of(context).load(&message.body).await {
             Ok(body) => Ok(Some(QueryCall {
                 id: id.to_string(),
                 method: message.subject.as_deref().unwrap_or_default().to_owned(),

@@ -16,7 +16,7 @@ use prism_types::{AgentId, Backoff, TimeMs};
 use tokio::time::Instant;
 
 use crate::long_poll::POLL_MAX;
-use crate::{AgentService, Result};
+use crate::{AgentService, CallContext, Result};
 
 const RECHECK_BACKOFF: Backoff = Backoff::from_millis(2, 250);
 /// Maximum delay of a `stash` call. It is short because the agent's host blocks writing steps in the meantime.
@@ -47,11 +47,21 @@ pub(crate) fn has_replay_format(state: &State) -> bool {
 }
 
 /// The optional features that the response to `start` advertises. An agent host that lacks them drops the field.
-pub(crate) fn features(state: &State) -> Vec<String> {
-    match has_replay_format(state) {
-        true => vec!["replay".to_owned(), "queries".to_owned()],
-        false => Vec::new(),
-    }
+pub(crate) fn features(state: &State, context: &CallContext) -> Vec<String> {
+    let features = [
+        ("replay", has_replay_format(state)),
+        ("queries", has_replay_format(state)),
+        ("turns", has_turn_format(state) && !context.has_older_host),
+    ];
+    let supported = features
+        .into_iter()
+        .filter(|(_, is_supported)| *is_supported);
+    Vec::from_iter(supported.map(|(name, _)| name.to_owned()))
+}
+
+/// Whether the cluster's data format supports turns and encrypted values.
+pub(crate) fn has_turn_format(state: &State) -> bool {
+    state.data_format() >= DataFormat::Turns
 }
 
 pub(crate) fn options(step: &StepCall) -> ReplayOptions {
@@ -66,6 +76,7 @@ pub(crate) fn options(step: &StepCall) -> ReplayOptions {
         patch: step.patch.then_some(true),
         defined: step.defined.as_ref().map(labels),
         inserted: false,
+        skipped: None,
     }
 }
 

@@ -12,6 +12,7 @@ use prism_types::{AgentId, Name, Reason, Rejection, TokenId};
 use crate::blocked_saves::BlockedSaves;
 use crate::hosts::VerifiedRuns;
 use crate::replays::TrackedRuns;
+use crate::sealing::{CallSecrets, SealingKeys};
 use crate::{JobAdmission, PayloadStore, Result};
 
 /// Serves agents' programs while this server is the leader.
@@ -21,6 +22,8 @@ pub struct AgentService {
     pub(crate) admission: Weak<dyn JobAdmission>,
     pub(crate) verified: VerifiedRuns,
     pub(crate) replay_supported: AtomicBool,
+    pub(crate) turns_supported: AtomicBool,
+    pub(crate) keys: SealingKeys,
     pub(crate) blocked: BlockedSaves,
     pub(crate) replays: Mutex<TrackedRuns>,
 }
@@ -34,6 +37,23 @@ pub struct CallContext {
     pub namespace: Name,
     /// The token of a call through the gateway.
     pub token: Option<TokenId>,
+    /// Set for a call through the run's host. Any other caller reads values masked.
+    pub(crate) secrets: Option<Arc<CallSecrets>>,
+    /// Whether that host predates data format 5.
+    pub(crate) has_older_host: bool,
+}
+
+impl CallContext {
+    /// The context of a call through the gateway.
+    pub fn outside(caller: Caller, namespace: Name, token: Option<TokenId>) -> Self {
+        Self {
+            caller,
+            namespace,
+            token,
+            secrets: None,
+            has_older_host: false,
+        }
+    }
 }
 
 impl AgentService {
@@ -44,6 +64,8 @@ impl AgentService {
             admission,
             verified: VerifiedRuns::default(),
             replay_supported: AtomicBool::new(false),
+            turns_supported: AtomicBool::new(false),
+            keys: SealingKeys::default(),
             blocked: BlockedSaves::default(),
             replays: Mutex::default(),
         }
@@ -52,8 +74,17 @@ impl AgentService {
     /// The storage for a namespace's JSON values.
     pub fn payloads<'a>(&'a self, namespace: &'a Name) -> PayloadStore<'a> {
         PayloadStore {
-            control: &self.control,
+            service: self,
             namespace,
+            run: None,
+        }
+    }
+
+    /// The storage for the values that a program records and reads.
+    pub(crate) fn payloads_of<'a>(&'a self, context: &'a CallContext) -> PayloadStore<'a> {
+        PayloadStore {
+            run: (context.secrets.as_deref()).map(|secrets| (context.caller.agent, secrets)),
+            ..self.payloads(&context.namespace)
         }
     }
 

@@ -1,6 +1,6 @@
-//! Converts the step options and cancellations that need data format 4.
+//! Converts the step options and cancellations that need a recent data format.
 
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use prism_agents::{
     Backoff, BlobRef, CancelSteps, ProgramCall, StepOptions, StepPolicy, Text, Usage,
@@ -9,19 +9,28 @@ use prism_api::agent::{
     Action, CancelStepsBody, OnExhausted, StepBackoff, StepCall, StepUsage, replay_unsupported,
 };
 
+use prism_state::State;
+
 use crate::calls::texts;
-use crate::replays::has_replay_format;
+use crate::replays::{has_replay_format, has_turn_format};
 use crate::{AgentService, Result, actions};
 
 impl AgentService {
     /// Cached, because a read waits for the commit in progress.
-    async fn supports_replay(&self) -> bool {
-        if !self.replay_supported.load(Ordering::Relaxed)
-            && self.control.read(has_replay_format).await
-        {
-            self.replay_supported.store(true, Ordering::Relaxed);
+    async fn supports(&self, known: &AtomicBool, check: fn(&State) -> bool) -> bool {
+        if !known.load(Ordering::Relaxed) && self.control.read(check).await {
+            known.store(true, Ordering::Relaxed);
         }
-        self.replay_supported.load(Ordering::Relaxed)
+        known.load(Ordering::Relaxed)
+    }
+
+    async fn supports_replay(&self) -> bool {
+        self.supports(&self.replay_supported, has_replay_format)
+            .await
+    }
+
+    pub(crate) async fn supports_turns(&self) -> bool {
+        self.supports(&self.turns_supported, has_turn_format).await
     }
 
     pub(crate) async fn step_options(&self, step: &StepCall) -> Result<StepOptions> {
@@ -39,6 +48,7 @@ impl AgentService {
             detached: !step.wait,
             polls: false,
             peek: step.peek,
+            turn: step.turn,
         })
     }
 

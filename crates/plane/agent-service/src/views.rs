@@ -11,7 +11,7 @@ use prism_api::agent::{
 use prism_spec::ImageRef;
 use prism_state::State;
 
-use crate::{PayloadStore, Result, payloads};
+use crate::{PayloadStore, Result};
 
 /// An agent without its input, result and approvals.
 pub fn agent(state: &State, agent: &AgentRecord) -> AgentView {
@@ -58,17 +58,14 @@ pub fn agent(state: &State, agent: &AgentRecord) -> AgentView {
         instance: agent.instance(),
         node: node.map(|node| node.record().id),
         node_name: node.map(|node| node.record().name.to_string()),
-        steps: u64::from(agent.counts.steps + agent.counts.archived_steps),
+        steps: agent.journal_steps().into(),
+        turns: agent.turns.as_ref().map(|turns| turns.last),
+        turn_in_progress: agent.open_turn().is_some(),
+        upgrade_pending: agent.pending_upgrade().is_some(),
         mailbox: agent.counts.messages.into(),
         children: agent.counts.children.into(),
         directory_bytes: Some(agent.directory_bytes()),
-        warnings: Some(
-            agent
-                .warnings()
-                .iter()
-                .map(|warning| warning.to_string())
-                .collect(),
-        ),
+        warnings: Some(warnings(agent)),
         approvals: Vec::new(),
         budget: budget(agent),
         usage: AgentUsage {
@@ -85,6 +82,11 @@ pub fn agent(state: &State, agent: &AgentRecord) -> AgentView {
     }
 }
 
+fn warnings(agent: &AgentRecord) -> Vec<String> {
+    let recorded = agent.warnings().iter().map(ToString::to_string);
+    recorded.chain(agent.capacity_warning()).collect()
+}
+
 fn budget(agent: &AgentRecord) -> BudgetView {
     let budget = agent.budget.as_deref().copied().unwrap_or_default();
     BudgetView {
@@ -95,7 +97,7 @@ fn budget(agent: &AgentRecord) -> BudgetView {
     }
 }
 
-fn units(millionths: u64) -> f64 {
+pub(crate) fn units(millionths: u64) -> f64 {
     millionths as f64 / 1e6
 }
 
@@ -131,6 +133,20 @@ pub fn divergence(agent: &AgentRecord) -> Option<api::DivergenceView> {
         recorded: side(&found.recorded),
         requested: side(&found.requested),
         upgraded: found.upgraded,
+        added: found.added,
+    })
+}
+
+/// Why an agent needs an operator before it reads its mail, if it does.
+pub fn blocked(agent: &AgentRecord) -> Option<api::AgentBlocked> {
+    let state = agent_state(agent);
+    let cause = agent
+        .cause()
+        .filter(|_| state.is_settled() && agent.can_continue())?;
+    Some(api::AgentBlocked {
+        state,
+        reason: cause.reason.to_string(),
+        message: Some(cause.message.to_string()),
     })
 }
 
@@ -190,7 +206,7 @@ pub fn key(key: &SharedKey) -> KeyView {
         key: key.key.to_string(),
         namespace: key.namespace.to_string(),
         version: key.version,
-        size: payloads::size(&key.value),
+        size: key.value.size(),
         value: Payload::inline(&key.value).and_then(|text| text.parse().ok()),
     }
 }
@@ -202,7 +218,11 @@ impl PayloadStore<'_> {
             Some(result) => Some(self.load_result(result).await?),
             None => None,
         };
-        Ok(step(record, result))
+        let mut view = step(record, result);
+        if let (Some(shown), Some(error)) = (&mut view.error, &record.error) {
+            shown.message = Box::pin(self.error_message(error)).await?;
+        }
+        Ok(view)
     }
 
     /// The approval that a step waits for, if any.

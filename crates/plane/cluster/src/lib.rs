@@ -67,9 +67,10 @@ pub(crate) mod alpn {
     pub(crate) const JOIN_VAULT: &[u8] = b"prism/join-vault/1";
     /// The formats that a node reads, oldest first. They follow a join protocol and are never selected. Older
     /// servers ignore it, whereas they would refuse a new field in the join request.
-    pub(crate) const DATA_FORMATS: [(&[u8], prism_state::DataFormat); 2] = [
+    pub(crate) const DATA_FORMATS: [(&[u8], prism_state::DataFormat); 3] = [
         (b"prism/data/3", prism_state::DataFormat::Named),
         (b"prism/data/4", prism_state::DataFormat::Volumes),
+        (b"prism/data/5", prism_state::DataFormat::Turns),
     ];
     pub(crate) const RENEW: &[u8] = b"prism/renew/1";
     pub(crate) const RENEW_EXPIRED: &[u8] = b"prism/return/1";

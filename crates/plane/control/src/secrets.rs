@@ -37,6 +37,7 @@ pub(crate) fn key_ids(state: &State) -> BTreeSet<u64> {
         .chain(state.webhooks().map(|hook| &hook.sealed))
         .chain(state.users().map(|user| &user.sealed))
         .filter_map(|sealed| key_id(sealed))
+        .chain(state.agents().sealing_keys())
         .collect()
 }
 
@@ -100,6 +101,15 @@ impl Control {
         name: &str,
         value: &[u8],
     ) -> Result<Vec<u8>, Rejection> {
+        let key = self.sealing_key().await?;
+        Ok(key.seal(namespace.as_str(), name, value))
+    }
+
+    /// The key for new secrets, once a majority of servers has stored it.
+    ///
+    /// # Errors
+    /// As for [`Self::seal`].
+    pub async fn sealing_key(&self) -> Result<SealingKey, Rejection> {
         let key = self
             .keys_in_use()
             .await
@@ -129,7 +139,7 @@ impl Control {
                 "too few servers have stored the encryption key for secrets; nothing was changed, try again",
             ));
         }
-        Ok(key.seal(namespace.as_str(), name, value))
+        Ok(key)
     }
 
     /// Decrypts a secret for `node`, provided that it runs work that references the secret.
@@ -187,20 +197,32 @@ impl Control {
         name: &str,
         sealed: &[u8],
     ) -> Result<Option<Vec<u8>>, String> {
-        let id = key_id(sealed).unwrap_or_default();
+        let key = self.find_key(key_id(sealed).unwrap_or_default()).await.map_err(|_| {
+            format!(
+                "the encryption key for secret {name} may be on a server that is not connected: try again when it reconnects, or set the secret again"
+            )
+        })?;
+        Ok(key.and_then(|key| key.open(namespace.as_str(), name, sealed)))
+    }
+
+    /// Fetches a key, or returns `None` if every server lacks it.
+    ///
+    /// # Errors
+    /// Fails if a server that may have the key is unreachable.
+    pub async fn find_key(&self, id: u64) -> Result<Option<SealingKey>, Rejection> {
         let servers = self.read(|s| s.servers().count()).await.max(1);
         let deadline = tokio::time::Instant::now() + RECONNECT_TIMEOUT;
         loop {
             match self.key(id).await {
-                Ok(key) => return Ok(key.open(namespace.as_str(), name, sealed)),
+                Ok(key) => return Ok(Some(key)),
                 Err(lacking) if lacking >= servers => return Ok(None),
                 Err(_) if tokio::time::Instant::now() < deadline => {
                     tokio::time::sleep(RECONNECT_TIMEOUT / 50).await
                 }
                 Err(_) => {
-                    return Err(format!(
-                        "the encryption key for secret {name} may be on a server that is not connected: try again when it reconnects, or set the secret again"
-                    ));
+                    let message =
+                        "an encryption key may be on a server that is not connected; try again";
+                    return Err(Rejection::retryable(Reason::Lost, message));
                 }
             }
         }

@@ -4,7 +4,7 @@
 use std::io;
 use std::path::Path;
 
-use prism_agent_host::SecretMask;
+use prism_api::agent::SecretMask;
 use prism_protocol::{Chunk, Stream};
 use prism_types::{Id, JobId};
 

@@ -52,6 +52,16 @@ fn an_actor_keeps_its_state_between_processes() {
 }
 
 #[test]
+fn turns_survive_failures_and_deploys() {
+    run("turns");
+}
+
+#[test]
+fn a_backend_sends_calls_and_follows() {
+    run("backend");
+}
+
+#[test]
 fn a_read_only_call_answers_while_a_turn_waits() {
     run("queries");
 }

@@ -233,6 +233,9 @@ impl Program {
 
     fn stash(&self, sim: &mut Sim) -> ProgramCall {
         ProgramCall::Stash(Box::new(NewStash {
+            changes: Vec::new(),
+            request: 0,
+            turn: None,
             fiber: "".into(),
             number: self.stash_number + 1,
             state: Payload::of(&(self.position + 1).to_string()),
@@ -255,6 +258,7 @@ impl Program {
             Ok(Payload::of(&self.position.to_string()))
         };
         let finish = ProgramCall::Finish(Box::new(FinishStep {
+            retry_after: prism_types::Millis(0),
             name: step.name.clone(),
             attempt: Some(step.attempt),
             effect_key: Some(step.effect_key),

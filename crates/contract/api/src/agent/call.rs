@@ -25,7 +25,7 @@ pub enum AgentCall {
     /// Returns the step that finished first.
     Wait(WaitBody),
     /// Returns [`AgentReply::Stash`].
-    Stash(StashBody),
+    Stash(Box<StashBody>),
     /// Saves the directory.
     Checkpoint,
     /// Completes the agent.
@@ -89,7 +89,11 @@ impl AgentCall {
                 cancel.check().map_err(invalid)?;
                 Self::CancelSteps(cancel)
             }
-            "stash" => Self::Stash(parse_body(body)?),
+            "stash" => {
+                let stash: StashBody = parse_body(body)?;
+                stash.check().map_err(invalid)?;
+                Self::Stash(Box::new(stash))
+            }
             "checkpoint" => parse_body(body).map(|EmptyBody {}| Self::Checkpoint)?,
             "complete" => Self::Complete(parse_body(body)?),
             "fail" => Self::Fail(parse_body(body)?),
@@ -105,6 +109,15 @@ impl AgentCall {
                 return Err(Rejection::new(Reason::NotFound, message));
             }
         })
+    }
+
+    /// Whether the call uses the feature `turns`, whose fields older servers would ignore.
+    pub fn uses_turns(&self) -> bool {
+        match self {
+            Self::Step(step) => step.turn,
+            Self::Stash(stash) => stash.changes.is_some() || stash.turn.is_some(),
+            _ => false,
+        }
     }
 
     /// Returns the last segment of the call's path.

@@ -10,6 +10,9 @@ wire! {
         pub requested: DivergentStep,
         /// Whether another version of the program may have recorded the step.
         pub upgraded: bool,
+        /// Whether the call is a step that an upgrade added between two recorded receives.
+        #[serde(default)]
+        pub added: bool,
     }
 
     /// The recorded step or the requested call in a replay mismatch.
@@ -27,6 +30,7 @@ impl DivergenceView {
     /// Suggests how to fix the divergence without repeating any side effect.
     pub const fn advice(&self) -> &'static str {
         match self.upgraded {
+            true if self.added => "limit the step to new messages with prism.patched",
             true => {
                 "go back to the previous program, or limit the change to new steps with prism.pin or prism.patched"
             }

@@ -5,7 +5,7 @@ use prism_types::TimeMs;
 use super::{Json, StreamState};
 
 wire! {
-    /// The data of a `reset`, `text`, `step`, `approval`, `state` or `end` event. Each connection
+    /// The data of a `reset`, `text`, `step`, `turn`, `approval`, `state` or `end` event. Each connection
     /// repeats the pending approvals and the state. Resume a feed that closes without `end`.
     #[derive(Default)]
     pub struct FeedEvent {
@@ -27,13 +27,19 @@ wire! {
         /// In `step`, the kind of step.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub kind: Option<String>,
-        /// In `step`, `COMPLETED`, `FAILED` or `CANCELLED`. In `state`, the agent's state.
+        /// In `turn`, the number of the finished turn.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub turn: Option<u64>,
+        /// In `turn`, the ID of the message that started it.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub message: Option<String>,
+        /// In `step` and `turn`, `COMPLETED`, `FAILED` or `CANCELLED`. In `state`, the agent's state.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub state: Option<String>,
         /// In `step`, how the text ended. Only `completed` means that the feed carried all of it.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub stream: Option<StreamState>,
-        /// In `step`, the error's code.
+        /// In `step` and `turn`, the error's code.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub error: Option<String>,
         /// In `step`, an approval's outcome: `approved`, `denied` or `expired`.

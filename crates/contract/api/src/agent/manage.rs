@@ -2,7 +2,7 @@
 
 use prism_types::TimeMs;
 
-use super::{BudgetBody, Json, Span, StepError};
+use super::{AgentBlocked, BudgetBody, Json, Span, StepError};
 
 words! {
     /// Outcome of a request for approval.
@@ -46,6 +46,13 @@ wire! {
         /// Let a diverged program run its new steps, which can repeat recorded effects.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub accept_divergence: Option<bool>,
+        /// Record the added step that parked the agent without running it, for all earlier messages.
+        /// `result` can give its result.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub skip: Option<bool>,
+        /// Fail the turn in progress without running it further, also in an agent that is not parked.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub skip_turn: Option<bool>,
         /// Let a restored agent run its steps without further decisions. A paused or failed agent
         /// stays so. Excludes the other fields.
         #[serde(skip_serializing_if = "Option::is_none")]
@@ -67,6 +74,9 @@ wire! {
     pub struct MessageSent {
         /// Message ID.
         pub id: String,
+        /// Present if the agent needs an operator before it can read the message.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub blocked: Option<AgentBlocked>,
     }
 
     /// A message to a topic.
@@ -104,6 +114,9 @@ wire! {
         pub result: Option<Json>,
         /// Why the call failed.
         pub error: Option<StepError>,
+        /// Present if the agent needs an operator before it can reply.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub blocked: Option<AgentBlocked>,
     }
 
     /// An agent's request for a person's decision.

@@ -5,10 +5,12 @@
 
 mod action;
 mod call;
+pub mod changes;
 mod divergence;
 mod feed;
 mod json;
 mod manage;
+mod mask;
 mod policy;
 pub mod preview;
 mod program;
@@ -17,6 +19,7 @@ mod span;
 mod step;
 mod stream;
 mod token;
+mod turn;
 mod types;
 mod view;
 
@@ -33,6 +36,7 @@ pub use manage::{
     ApprovalAnswer, ApprovalDecision, ApprovalState, ApprovalView, CallBody, CallState, CallView,
     KeyBody, KeyView, MessageBody, MessageSent, PublishBody, Published, ResumeBody,
 };
+pub use mask::{MaskedParts, SecretMask};
 pub use policy::{CancelStepsBody, OnExhausted, StepBackoff, replay_unsupported};
 pub use program::{
     CompleteBody, EmptyBody, FailBody, HistoryEntry, MethodSchemas, StartBody, StartReply,
@@ -45,6 +49,7 @@ pub use step::{
 };
 pub use stream::{STREAM_STATE_HEADER, StreamState};
 pub use token::{AgentTokenBody, AgentTokenKind};
+pub use turn::{AgentBlocked, TurnError, TurnOutcome, TurnState, TurnView, turns_unsupported};
 pub use types::{
     AgentTypeDeployed, AgentTypeRollbackBody, AgentTypeSchedule, AgentTypeState, AgentTypeVersion,
     AgentTypeView,

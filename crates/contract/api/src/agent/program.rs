@@ -8,7 +8,8 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::{Json, Span, StepView};
+use super::changes::StateChange;
+use super::{Json, Span, StepView, TurnOutcome};
 use crate::{Definitions, Described};
 
 wire! {
@@ -52,7 +53,7 @@ wire! {
         pub stashes: BTreeMap<String, StashView>,
         /// Steps that have not finished.
         pub open_steps: Vec<StepView>,
-        /// Optional parts of the API that the servers and the node support: `replay` and `queries`.
+        /// Optional parts of the API that the servers and the node support: `replay`, `queries` and `turns`.
         #[serde(default)]
         pub features: Vec<String>,
         /// Steps with a recorded outcome, in the order in which they finished.
@@ -104,8 +105,15 @@ wire! {
         pub fiber: Option<String>,
         /// The fiber's previous stash number plus 1.
         pub number: u64,
-        /// The value to save.
-        pub state: Json,
+        /// The value to save. Give this or `changes`.
+        #[serde(default, deserialize_with = "super::json::present", skip_serializing_if = "Option::is_none")]
+        pub state: Option<Json>,
+        /// Changes to the fiber's previous state, which starts as an empty object.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub changes: Option<Vec<StateChange>>,
+        /// Ends the turn in progress with this outcome.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub turn: Option<TurnOutcome>,
         /// Names of finished steps to keep.
         pub keep: Option<Vec<String>>,
     }
@@ -145,6 +153,18 @@ wire! {
         pub offset: u64,
         /// Text to append.
         pub text: String,
+    }
+}
+
+impl StashBody {
+    pub(super) fn check(&self) -> Result<(), String> {
+        if self.state.is_some() == self.changes.is_some() {
+            return Err("give either `state`, which can be null, or `changes`".to_owned());
+        }
+        self.changes
+            .iter()
+            .flatten()
+            .try_for_each(StateChange::check)
     }
 }
 

@@ -87,6 +87,8 @@ wire! {
         /// Labels of the program's local steps. A recorded step with an unlisted label counts as
         /// renamed, which is a divergence, if it has the same input or the replay has not ended.
         pub defined: Option<Vec<String>>,
+        /// Start a turn with the message of this `receive`. A stash with `turn` ends it.
+        pub turn: Option<bool>,
         /// Wait for the action to finish. Default: `true`.
         pub wait: Option<bool>,
         /// Allow Prism to stop the process during the wait. Default: `true`.
@@ -173,6 +175,9 @@ wire! {
         /// Whether the program stopped the attempt at its time limit, so that it may have taken effect.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub timed_out: Option<bool>,
+        /// The least delay before the next attempt, as from a `Retry-After` header. At most 24 hours apply.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub retry_after: Option<Span>,
     }
 
     /// Usage that a program reports.
@@ -271,6 +276,9 @@ pub struct StepCall {
     /// Labels of the program's local steps.
     #[serde(default)]
     pub defined: Option<Vec<String>>,
+    /// Whether the message of the `receive` starts a turn.
+    #[serde(default, skip_serializing_if = "prism_types::is_default")]
+    pub turn: bool,
     /// Whether to wait for the action.
     pub wait: bool,
     /// Whether the process may be stopped during the wait.
@@ -324,6 +332,9 @@ impl TryFrom<StepBody> for StepCall {
         if body.patch == Some(true) && action.is_some() {
             return Err("a step with `patch` takes no action".to_owned());
         }
+        if body.turn == Some(true) && !matches!(action, Some(Action::Receive(_))) {
+            return Err("only a `receive` can have `turn`".to_owned());
+        }
         if body.max_attempts == Some(0) {
             return Err("`max_attempts` must be at least 1".to_owned());
         }
@@ -344,6 +355,7 @@ impl TryFrom<StepBody> for StepCall {
             skippable: Some(body.skippable.unwrap_or(false)),
             patch: body.patch.unwrap_or(false),
             defined: body.defined,
+            turn: body.turn.unwrap_or(false),
             wait: body.wait.unwrap_or(true),
             suspend: body.suspend.unwrap_or(true),
             action,

@@ -29,7 +29,9 @@ impl AgentTokenKind {
     pub fn allows(self, route: &Route, approves: bool) -> bool {
         match route.op {
             Op::CallerGet | Op::AgentGet | Op::AgentSteps => self != Self::Browser,
-            Op::AgentLogs | Op::AgentLogLines | Op::AgentStreamGet => self == Self::Client,
+            Op::AgentLogs | Op::AgentLogLines | Op::AgentStreamGet | Op::AgentTurns => {
+                self == Self::Client
+            }
             Op::AgentApprove => self == Self::Browser && approves,
             Op::AgentFeed | Op::AgentSend | Op::AgentCallCreate | Op::AgentCallGet => {
                 self != Self::Program

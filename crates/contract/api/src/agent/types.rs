@@ -89,8 +89,11 @@ wire! {
         pub upgraded: u64,
         /// Number of those that are parked or failed, and resume unless a step needs a decision.
         pub resumed: u64,
-        /// Number of running agents that move when they next wait.
+        /// Number of agents that move when they next wait, or after their open turn.
         pub deferred: u64,
+        /// Number of moving agents without turns, whose recorded steps the new program must replay.
+        #[serde(default)]
+        pub replaying: u64,
         /// Number of agents that keep their version.
         pub unchanged: u64,
         /// The type after the change. Its agents may still be moving.
@@ -101,7 +104,7 @@ wire! {
     #[request]
     #[derive(Default)]
     pub struct AgentTypeRollbackBody {
-        /// A retained version; the current one retries a halted rollout. Default: the newest earlier one that was not rejected.
+        /// A retained version; the current one retries a halted rollout. Default: the newest earlier one that has worked and was not rejected.
         pub version: Option<u32>,
     }
 }

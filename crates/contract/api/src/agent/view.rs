@@ -94,13 +94,21 @@ wire! {
         pub node_name: Option<String>,
         /// Number of steps in the journal.
         pub steps: u64,
+        /// Number of the last finished turn; `null` if the program does not use turns.
+        pub turns: Option<u64>,
+        /// Whether a turn has started and not ended.
+        #[serde(default)]
+        pub turn_in_progress: bool,
+        /// Whether an upgrade waits for the end of the turn in progress.
+        #[serde(default)]
+        pub upgrade_pending: bool,
         /// Number of unread messages.
         pub mailbox: u64,
         /// Number of direct sub-agents.
         pub children: u64,
         /// Size of the saved files, rounded up to 64 KiB. It counts against the disk quota.
         pub directory_bytes: Option<u64>,
-        /// The newest warnings about unsaved files and steps added to old turns. An upgrade clears them.
+        /// The newest warnings about unsaved files and steps added to old turns. An upgrade clears them. Also warns of a journal or state near its limit.
         pub warnings: Option<Vec<String>>,
         /// Pending approvals. Empty in lists.
         pub approvals: Vec<ApprovalView>,

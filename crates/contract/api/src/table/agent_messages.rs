@@ -16,6 +16,12 @@ const REPLY_WAIT: Param = param(
     "Wait up to this long for the reply",
 );
 
+const UNTIL_BLOCKED: Param = param(
+    "until_blocked",
+    ParamKind::Flag,
+    "Also end the wait when the agent parks or pauses",
+);
+
 declare_routes! {
     /// Send a message to an agent; a new `TYPE/KEY` is created
     AgentSend(MessageBody) -> MessageSent = post("/api/v1/agents/{name}/messages", Noun::Agents)
@@ -23,13 +29,13 @@ declare_routes! {
 
     /// Call a method of an agent; a new `TYPE/KEY` is created
     AgentCallCreate(CallBody) -> CallView = post("/api/v1/agents/{name}/calls", Noun::Agents)
-        .query(&[WITHIN, REPLY_WAIT])
+        .query(&[WITHIN, REPLY_WAIT, UNTIL_BLOCKED])
         .large()
         .long_poll();
 
     /// Get a call and its reply
     AgentCallGet() -> CallView = get("/api/v1/agents/{name}/calls/{id}", Noun::Agents)
-        .query(&[WITHIN, REPLY_WAIT]);
+        .query(&[WITHIN, REPLY_WAIT, UNTIL_BLOCKED]);
 
     /// List pending approvals
     ApprovalList() -> Page<ApprovalView> = get("/api/v1/approvals", Noun::Agents)

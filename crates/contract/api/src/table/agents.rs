@@ -2,7 +2,9 @@
 
 use prism_types::{Noun, Verb};
 
-use crate::agent::{AgentApplied, AgentStateView, AgentTokenBody, AgentView, ResumeBody, StepView};
+use crate::agent::{
+    AgentApplied, AgentStateView, AgentTokenBody, AgentView, ResumeBody, StepView, TurnView,
+};
 use crate::route::{ParamKind, Payload};
 use crate::row::{
     ACCESS_TOKEN, CURSOR, FIT, FOLLOW, INTO, LABEL, LAST_EVENT, LIMIT, NAMESPACE, OFFSET, ORDER,
@@ -113,6 +115,21 @@ declare_routes! {
             ),
         ]);
 
+    /// List the finished turns of an agent, newest first
+    AgentTurns() -> Page<TurnView> = get("/api/v1/agents/{name}/turns", Noun::Agents)
+        .query(&[
+            WITHIN,
+            LIMIT,
+            CURSOR,
+            param("number", ParamKind::Integer(u64::MAX), "Only this turn"),
+            param("message", ParamKind::Integer(u64::MAX), "Only the turn of the message with this ID"),
+            param(
+                "wait",
+                ParamKind::Duration(600),
+                "Wait up to this long for the selected turn, or until the agent finishes, pauses or parks",
+            ),
+        ]);
+
     /// Get an agent's stashes and the list of its committed files
     AgentStateGet() -> AgentStateView = get("/api/v1/agents/{name}/state", Noun::Agents);
 
@@ -148,7 +165,7 @@ declare_routes! {
         ])
         .output();
 
-    /// Follow an agent's state, streamed text, step outcomes and approvals
+    /// Follow an agent's state, streamed text, step outcomes, turns and approvals
     AgentFeed() -> Untyped = get("/api/v1/agents/{name}/feed", Noun::Agents)
         .query(&[
             WITHIN,

@@ -1,8 +1,9 @@
 //! Retry and timeout handling for local steps, which run inside the agent's own process.
 
-use prism_types::Reason;
+use prism_types::{Millis, Reason};
 
 use super::Draft;
+use crate::limits::RETRY_AFTER_MAX;
 use crate::{AgentReason, OnCrash, RunEnd, StepError, StepRecord, StepState};
 
 impl Draft<'_> {
@@ -20,6 +21,17 @@ impl Draft<'_> {
             step.enter(StepState::Unknown);
             step.error = Some(Box::new(error));
             self.block(step, AgentReason::UnknownOutcome);
+        }
+    }
+
+    /// Postpones a step's next attempt, if it has one, to at least `delay` from now.
+    pub fn delay_retry(&self, step: &mut StepRecord, delay: Millis) {
+        let delay = delay.min(RETRY_AFTER_MAX);
+        if step.state == StepState::Retrying && step.due < Some(self.now.after(delay)) {
+            step.due = Some(self.now.after(delay));
+            // A delay above this maximum would be taken for a clock that was set back.
+            let backoff = &mut step.policy.get_or_insert_default().backoff;
+            backoff.max = backoff.max.max(delay);
         }
     }
 

@@ -4,9 +4,10 @@ use std::num::NonZeroU64;
 
 use prism_types::{AgentId, Id, Reason, Rejection, is_default};
 
+use super::added_steps::skipped_result;
 use super::lifecycle::blocked_cause;
 use super::{Draft, Result, check_limit, reject};
-use crate::limits::{OPEN_STEPS_MAX, STEPS_MAX, TIMEOUT_GRACE};
+use crate::limits::{OPEN_STEPS_MAX, TIMEOUT_GRACE};
 use crate::name::check_name;
 use crate::{
     AgentReason, BeginStep, CommandReply, Digest, OnCrash, StepKind, StepRecord, StepResult,
@@ -26,30 +27,15 @@ impl Draft<'_> {
         }
         let known = self.step(id, name);
         let stash = self.check_stash_number(id, begin, known.as_ref())?;
+        if begin.options.turn {
+            self.expect_turn(id, name);
+        }
         let token = begin
             .token
             .as_ref()
             .and_then(|token| NonZeroU64::new(Digest::of(token.as_bytes()).short()));
         let Some(mut step) = known else {
-            if !begin.cleanup && self.table.is_below_withdrawn(id, name) {
-                let mut step = self.new_step(id, begin, stash)?;
-                self.withdraw(&mut step);
-                return Ok(self.deliver(step));
-            }
-            self.check_not_cancelled(id, begin.cleanup)?;
-            if self.holds_steps(id) {
-                return Ok(CommandReply::Held);
-            }
-            let mut step = self.new_step(id, begin, stash)?;
-            if let Some(patched) = begin.replay.patch {
-                step.attempt = 1;
-                self.conclude(&mut step, Ok(StepResult::inline(&patched.into())));
-                return Ok(self.deliver(step));
-            }
-            if begin.replay.inserted {
-                self.warn_of_insertion(id, name);
-            }
-            return self.attempt(step, begin, token);
+            return self.begin_new(id, begin, stash, token);
         };
         if step.is_withdrawn() && step.has_outcome() {
             return Ok(self.deliver(step));
@@ -90,9 +76,41 @@ impl Draft<'_> {
         self.attempt(step, begin, token)
     }
 
+    fn begin_new(
+        &mut self,
+        id: AgentId,
+        begin: &BeginStep,
+        stash: u64,
+        token: Option<NonZeroU64>,
+    ) -> Result {
+        let name = &begin.name;
+        if !begin.cleanup && self.table.is_below_withdrawn(id, name) {
+            let mut step = self.new_step(id, begin, stash)?;
+            self.withdraw(&mut step);
+            return Ok(self.deliver(step));
+        }
+        self.check_not_cancelled(id, begin.cleanup)?;
+        if self.holds_steps(id) {
+            return Ok(CommandReply::Held);
+        }
+        let mut step = self.new_step(id, begin, stash)?;
+        let patch = begin.replay.patch.map(|it| StepResult::inline(&it.into()));
+        let skipped = begin.replay.skipped.as_ref();
+        if let Some(result) = patch.or(skipped.map(|it| skipped_result(it, step.kind))) {
+            step.attempt = u32::from(skipped.is_none());
+            self.conclude(&mut step, Ok(result));
+            return Ok(self.deliver(step));
+        }
+        if begin.replay.inserted {
+            self.warn_of_insertion(id, name);
+        }
+        self.attempt(step, begin, token)
+    }
+
     /// Returns a step to the program, after which a stash may drop its outcome.
     pub fn deliver(&mut self, mut step: StepRecord) -> CommandReply {
         step.undelivered = false;
+        self.note_delivery(&step);
         if step.state.is_finished() {
             step.receiver = None;
         }
@@ -156,12 +174,12 @@ impl Draft<'_> {
 
     pub fn new_step(&self, id: AgentId, begin: &BeginStep, stash: u64) -> Result<StepRecord> {
         let (agent, kind) = (self.agent(id), begin.action.kind());
-        if agent.counts.steps >= STEPS_MAX {
+        if agent.counts.steps >= agent.steps_max() {
             return reject(
                 Reason::JournalFull,
                 format!(
-                    "agent {} has {STEPS_MAX} steps in its journal; call stash to drop finished steps",
-                    agent.name
+                    "agent {} has {} steps in its journal; add a stash to its loop with `root_fiber`, then upgrade and resume it",
+                    agent.name, agent.counts.steps
                 ),
             );
         }

@@ -141,6 +141,12 @@ impl Draft<'_> {
                     .messages(id)
                     .map(|message| RecordKey::Message(id, message.id)),
             )
+            .chain(table.turns(id).map(|turn| RecordKey::Turn(id, turn.number)))
+            .chain(
+                table
+                    .turn_archives(id)
+                    .map(|archive| RecordKey::TurnArchive(id, archive.first)),
+            )
             .chain(of_agent(&table.requests, id).map(|request| RecordKey::Request(id, request.id)));
         let written: Vec<_> = self
             .writes

@@ -24,6 +24,8 @@ pub(super) struct Draft<'a> {
     pub deleted: BTreeSet<AgentId>,
     pub cascades: BTreeSet<AgentId>,
     pub notices: Vec<AgentChange>,
+    /// The agent whose program ended a turn, and whether the turn succeeded.
+    pub ended_turn: Option<(AgentId, bool)>,
 }
 
 impl<'a> Draft<'a> {
@@ -36,6 +38,7 @@ impl<'a> Draft<'a> {
             deleted: BTreeSet::new(),
             cascades: BTreeSet::new(),
             notices: Vec::new(),
+            ended_turn: None,
         }
     }
 

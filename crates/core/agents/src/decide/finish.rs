@@ -13,8 +13,9 @@ pub(super) type Outcome<T = StepResult> = std::result::Result<T, StepError>;
 
 /// Bounds a reported outcome. An oversized value becomes an error.
 pub(super) fn bounded(outcome: &Outcome<Payload>) -> Outcome {
-    let value = outcome.as_ref().map_err(|error| {
-        StepError::new(error.code, &error.message).with_kind(error.kind.as_deref())
+    let value = outcome.as_ref().map_err(|error| StepError {
+        sealed: error.sealed.clone(),
+        ..StepError::new(error.code, &error.message).with_kind(error.kind.as_deref())
     })?;
     value.check()?;
     Ok(StepResult::Value(value.clone()))
@@ -67,7 +68,10 @@ impl Draft<'_> {
             self.commit_writes(id, finish)?;
         }
         match outcome {
-            Err(error) if finish.retry && !too_large => self.retry_later(&mut step, error),
+            Err(error) if finish.retry && !too_large => {
+                self.retry_later(&mut step, error);
+                self.delay_retry(&mut step, finish.retry_after);
+            }
             outcome => self.conclude(&mut step, outcome),
         }
         self.charge(id, finish.usage);

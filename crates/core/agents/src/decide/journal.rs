@@ -6,7 +6,7 @@ use std::sync::Arc;
 use prism_types::{AgentId, Reason};
 
 use super::{Draft, Result, check_limit, reject};
-use crate::limits::FIBERS_MAX;
+use crate::limits::{FIBERS_MAX, STEPS_MAX};
 use crate::name::check_name;
 use crate::table::PerAgent;
 use crate::{
@@ -22,6 +22,14 @@ pub(super) fn with_prefix<'a, V>(
     map.range((id, Text::from(prefix))..)
         .take_while(move |((agent, name), _)| *agent == id && name.starts_with(prefix))
         .map(|(_, value)| value)
+}
+
+/// The start of the names in a fiber.
+pub(super) fn fiber_prefix(fiber: &str) -> String {
+    match fiber {
+        "" => String::new(),
+        _ => format!("{fiber}/"),
+    }
 }
 
 impl Draft<'_> {
@@ -41,6 +49,8 @@ impl Draft<'_> {
             fiber: fiber.clone(),
             number,
             state: new.state.clone(),
+            changes: new.changes.clone(),
+            request: new.request,
         }));
         if self.get(&record.key()).as_ref() == Some(&record) {
             self.commit_directory(id, new.directory);
@@ -69,13 +79,16 @@ impl Draft<'_> {
                 ),
             );
         }
-        let prefix = if fiber.is_empty() {
-            String::new()
-        } else {
-            format!("{fiber}/")
-        };
+        if let Some(outcome) = &new.turn {
+            self.end_turn(id, new, outcome)?;
+        }
+        let prefix = fiber_prefix(fiber);
         let keep: BTreeSet<_> = new.keep.iter().collect();
-        for step in with_prefix(&self.table.steps, id, &prefix) {
+        for stored in with_prefix(&self.table.steps, id, &prefix) {
+            let step = &match self.get(&RecordKey::Step(id, stored.name.clone())) {
+                Some(Record::Step(step)) => step,
+                _ => continue,
+            };
             let cancels_fiber = *step.name == *prefix && step.is_withdrawn();
             if step.is_final() && !(step.undelivered || cancels_fiber || keep.contains(&step.name))
             {
@@ -93,6 +106,10 @@ impl Draft<'_> {
             self.remove(RecordKey::Stash(id, stash.fiber.clone()));
         }
         self.put(record);
+        self.note_stash(id);
+        if self.agent(id).counts.steps < STEPS_MAX {
+            self.update(id, |agent| agent.journal_extensions = 0);
+        }
         self.commit_directory(id, new.directory);
         self.mark_progress(id);
         Ok(CommandReply::Stashed(number))

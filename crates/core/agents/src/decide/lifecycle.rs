@@ -6,7 +6,8 @@ use prism_types::{AgentId, Reason, TimeMs};
 
 use super::{Draft, Result, reject};
 use crate::{
-    AgentCause, AgentPhase, AgentReason, OnCrash, RunEnd, StepRecord, StepState, Text, Upgrade,
+    AgentCause, AgentPhase, AgentReason, OnCrash, PendingUpgrade, RunEnd, StepRecord, StepState,
+    Text, Upgrade,
 };
 
 impl Draft<'_> {
@@ -66,6 +67,12 @@ impl Draft<'_> {
 
     /// Parks the agent until an operator decides about the step.
     pub fn block(&mut self, step: &mut StepRecord, reason: AgentReason) {
+        if self.is_in_skipped_turn(step) {
+            if !step.state.is_finished() {
+                self.end_early(step, super::turns::skipped_error());
+            }
+            return;
+        }
         step.blocked = Some(reason);
         self.park(step.agent, blocked_cause(step, reason));
     }
@@ -105,6 +112,29 @@ impl Draft<'_> {
 
     pub fn upgrade(&mut self, id: AgentId, upgrade: &Upgrade) -> Result<()> {
         self.check_resumable(id, "be upgraded")?;
+        let agent = self.agent(id);
+        let waits = agent.defers_upgrade() && agent.program != upgrade.program;
+        let new = PendingUpgrade {
+            program: upgrade.program,
+            grace: upgrade.grace,
+            methods: upgrade.methods.clone(),
+        };
+        let pending = (waits && !upgrade.interrupts_turn).then(|| Box::new(new.clone()));
+        if pending.is_none() {
+            self.replace_program(id, &new);
+        }
+        self.update(id, |agent| {
+            if agent.parent.is_none() {
+                agent.request = upgrade.request.short();
+            }
+            if let Some(turns) = &mut agent.turns {
+                turns.upgrade = pending;
+            }
+        });
+        Ok(())
+    }
+
+    pub fn replace_program(&mut self, id: AgentId, upgrade: &PendingUpgrade) {
         if self.agent(id).program != upgrade.program {
             self.update_run(id, |run| run.replace = true);
             self.update_files(id, |files| files.warnings.clear());
@@ -116,6 +146,7 @@ impl Draft<'_> {
             }
             self.update(id, |agent| {
                 agent.epochs.current += 1;
+                agent.skipped_steps = Box::default();
                 agent.failed_starts = 0;
                 agent.due = TimeMs(0);
             });
@@ -128,9 +159,6 @@ impl Draft<'_> {
                 .clone()
                 .map(Box::new)
                 .or(agent.methods.take());
-            if agent.parent.is_none() {
-                agent.request = upgrade.request.short();
-            }
         });
         // An upgrade also gives the agent a new owner.
         let reason = self
@@ -141,7 +169,6 @@ impl Draft<'_> {
         if reason == Some(AgentReason::Orphaned) {
             self.unpark(id);
         }
-        Ok(())
     }
 
     pub fn check_resumable(&self, id: AgentId, action: &str) -> Result<()> {

@@ -38,7 +38,8 @@ impl<'a> Draft<'a> {
             check_name("subject", subject)?;
         }
         let agent = self.agent(to);
-        if agent.is_finished() {
+        // A failed agent keeps its mail for a resume, but a caller should not wait for that.
+        if agent.is_finished() && (call.is_some() || !agent.can_continue()) {
             return self.wrong_state(to, "receive messages");
         }
         let is_query = call.is_some() && subject.is_some_and(|method| agent.is_query(method));
@@ -189,7 +190,9 @@ impl<'a> Draft<'a> {
         check_name("topic", topic)?;
         let mut delivered = 0;
         for to in self.subscribers(namespace, topic) {
-            if !self.agent(to).is_finished() {
+            let agent = self.agent(to);
+            let keeps_mail = agent.can_continue() && agent.counts.messages < MAILBOX_MAX;
+            if !agent.is_finished() || keeps_mail {
                 self.post(to, from, Some(topic), body, None)?;
                 delivered += 1;
             }

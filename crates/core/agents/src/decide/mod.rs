@@ -1,6 +1,7 @@
 //! Evaluates a command. Each submodule adds one family of operations to [`Draft`].
 
 mod actions;
+mod added_steps;
 mod approvals;
 mod attempts;
 mod begin;
@@ -26,6 +27,7 @@ mod resume;
 mod rollout;
 mod runs;
 mod timers;
+mod turns;
 mod type_schedule;
 mod types;
 mod usage;
@@ -45,6 +47,7 @@ pub fn decide(table: &AgentTable, command: &AgentCommand, now: TimeMs) -> Result
     let mut draft = Draft::new(table, now);
     let reply = dispatch(&mut draft, command)?;
     draft.run_cascades();
+    draft.apply_pending_upgrades();
     draft.follow_types(matches!(
         command,
         AgentCommand::EndRun(_, _, crate::RunEnd::Lost)
@@ -108,6 +111,8 @@ fn dispatch(d: &mut Draft<'_>, command: &AgentCommand) -> Result {
         }
         C::Archive(blob, archive) => d.archive(*blob, archive)?,
         C::Unarchive(blob, archive) => d.unarchive(*blob, archive)?,
+        C::ArchiveTurns(archive) => d.archive_turns(archive)?,
+        C::UseSealingKey(key) => d.put(crate::Record::SealingKey(*key)),
         C::ClockStepped(by) => d.step_clock(*by),
         C::Type(command) => return d.type_command(command),
         C::Tick => d.tick(),

@@ -141,10 +141,16 @@ fn diverged_cause(divergence: &Divergence) -> AgentCause {
         "stash" => format!("tried to stash fiber {:?}", requested.name),
         _ => format!("requested the new step {:?}", requested.name),
     };
-    let message = format!(
-        "the replay diverged: the program {call} instead of replaying step {:?}",
-        recorded.name
-    );
+    let message = match divergence.added {
+        true => format!(
+            "an upgrade added step {:?}, which would run for messages that were already handled",
+            requested.name
+        ),
+        false => format!(
+            "the replay diverged: the program {call} instead of replaying step {:?}",
+            recorded.name
+        ),
+    };
     AgentCause {
         step: Some(recorded.name.clone()),
         divergence: Some(Box::new(divergence.clone())),

@@ -5,6 +5,7 @@ use prism_types::{AgentId, Reason};
 use super::begin::hash_id;
 use super::lifecycle::blocked_cause;
 use super::{Draft, Result, reject};
+use crate::limits::JOURNAL_EXTENSIONS_MAX;
 use crate::{
     AgentPhase, AgentReason, Resolution, Resume, StepError, StepRecord, StepResult, StepState,
 };
@@ -48,6 +49,18 @@ impl Draft<'_> {
             agent.pause = None;
         });
         self.meter(id);
+        if resume.skip_turn {
+            return self.skip_turn(id);
+        }
+        if resume.skip_added {
+            let result = match &resume.resolution {
+                Some(Resolution::Result(result)) => Some(result),
+                _ => None,
+            };
+            self.skip_added_step(id, result)?;
+            self.unpark(id);
+            return Ok(());
+        }
         if !stopped {
             return Ok(());
         }
@@ -70,7 +83,12 @@ impl Draft<'_> {
             AgentPhase::Active
         };
         self.set_phase(id, phase, remaining);
-        self.update(id, |agent| agent.failed_starts = 0);
+        self.update(id, |agent| {
+            agent.failed_starts = 0;
+            let is_full = agent.journal_steps() >= agent.steps_max();
+            agent.journal_extensions +=
+                u8::from(is_full && agent.journal_extensions < JOURNAL_EXTENSIONS_MAX);
+        });
     }
 
     fn steps_to_resolve(&self, id: AgentId, resume: &Resume) -> Result<Vec<StepRecord>> {

@@ -17,6 +17,9 @@ use crate::{
 
 /// Consecutive crashes that fail a trial. Waiting until the agent parks would let more agents wake.
 const TRIAL_CRASHES: u8 = 3;
+/// Failures that halt a rollout if each may have another cause than the version: an interrupted
+/// step, or a failed turn.
+const DOUBTFUL_FAILURES: u64 = 3;
 
 impl Draft<'_> {
     /// Updates the types and versions of the touched agents. `is_loss` is set if a node was lost.
@@ -57,13 +60,20 @@ impl Draft<'_> {
             return;
         };
         let member = *member;
-        let is_idle = matches!(agent.phase, AgentPhase::Waiting | AgentPhase::Completed);
+        // An actor also waits after a turn that failed.
+        let has_worked = agent.phase == AgentPhase::Completed
+            || (agent.phase == AgentPhase::Waiting && agent.turns.is_none())
+            || self.ended_turn == Some((id, true));
         let has_stopped = agent.program_fault().is_some() && old.program_fault().is_none();
         let has_failed = (has_stopped && !is_loss) || agent.failed_starts >= TRIAL_CRASHES;
         let trial = match member.trial {
             Trial::Untried if agent.fence != old.fence => Trial::Started,
             Trial::Started | Trial::Passed if has_failed => Trial::Failed,
-            Trial::Started if is_idle => Trial::Passed,
+            Trial::Started if has_worked => Trial::Passed,
+            Trial::Started if self.ended_turn == Some((id, false)) => {
+                return self.count_failed_turn(id, member);
+            }
+            Trial::Failed if has_worked => return self.mark_tested(member),
             _ => return,
         };
         self.set_membership(id, TypeMembership { trial, ..member });
@@ -72,8 +82,45 @@ impl Draft<'_> {
         }
     }
 
+    fn mark_tested(&mut self, member: TypeMembership) {
+        if let Some(record) = self.type_with_id(member.of)
+            && record.version(member.version).is_some_and(|it| it.untested)
+        {
+            let mut record = Arc::unwrap_or_clone(record);
+            for version in &mut record.versions {
+                version.untested &= version.number != member.version;
+            }
+            self.put_type(record);
+        }
+    }
+
+    /// Halts a version on which several turns have failed, and none has succeeded.
+    fn count_failed_turn(&mut self, id: AgentId, member: TypeMembership) {
+        let Some(record) = self.type_with_id(member.of).filter(|record| {
+            member.version == record.current
+                && record.version(member.version).is_some_and(|it| it.untested)
+                && record.can_halt()
+        }) else {
+            return;
+        };
+        let mut record = Arc::unwrap_or_clone(record);
+        record.rollout.failed_turns += 1;
+        if record.rollout.failed_turns >= DOUBTFUL_FAILURES {
+            let message = format!(
+                "the first {DOUBTFUL_FAILURES} turns on version {} failed, most recently in {}",
+                member.version,
+                self.agent(id).name
+            );
+            halt(&mut record, message.into(), false);
+        }
+        self.put_type(record);
+    }
+
     /// `member` is the agent's membership before the outcome.
     fn count_trial(&mut self, id: AgentId, member: TypeMembership, outcome: Trial) {
+        if outcome == Trial::Passed {
+            self.mark_tested(member);
+        }
         let Some(record) = self.type_with_id(member.of) else {
             return;
         };
@@ -96,13 +143,12 @@ impl Draft<'_> {
             .passed
             .saturating_sub((member.trial == Trial::Passed).into());
         let (failed, total) = (tally.failed, tally.failed + tally.passed);
-        if failed * 100 > total * u64::from(record.max_failure_percent)
-            && record.versions.len() > 1
-            && !record.rollout.is_rollback
-            && record.rollout.halt.is_none()
-        {
-            let agent = self.agent(id);
-            let reason = agent.program_fault().unwrap_or(AgentReason::CrashLoop);
+        let agent = self.agent(id);
+        let reason = agent.program_fault().unwrap_or(AgentReason::CrashLoop);
+        let is_too_many = failed * 100 > total * u64::from(record.max_failure_percent)
+            && (reason != AgentReason::UnknownOutcome || failed >= DOUBTFUL_FAILURES);
+        // An added step would park every agent that has handled a message.
+        if (is_too_many || agent.added_step().is_some()) && record.can_halt() {
             let kind = if member.moved { "upgraded" } else { "new" };
             let message = format!(
                 "{failed} of {total} {kind} agents failed on version {}, most recently {} ({reason})",
@@ -136,6 +182,7 @@ impl Draft<'_> {
             program: template.program,
             grace: template.grace,
             methods: template.methods.clone(),
+            interrupts_turn: false,
         };
         if self.upgrade(id, &upgrade).is_err() {
             return;

@@ -61,6 +61,7 @@ impl Draft<'_> {
     pub fn open_run(&mut self, id: AgentId, instance: Option<InstanceId>) {
         // The journal may have been archived when a divergence was accepted.
         self.set_aside_waived_receives(id);
+        self.end_skipped_turn(id);
         self.update(id, |agent| {
             agent.fence += 1;
             agent.run = Some(Box::new(AgentRun {

@@ -42,6 +42,7 @@ impl Draft<'_> {
                     self.put_step(step);
                 }
                 Some(Record::Type(record)) => self.tick_type(Arc::unwrap_or_clone(record)),
+                Some(Record::TurnArchive(old)) if old.expires() == *at => self.remove(key.clone()),
                 Some(Record::Timer(timer)) => self.fire(Arc::unwrap_or_clone(timer)),
                 Some(Record::Request(request)) if request.due == *at => match request.outcome {
                     Some(_) => self.remove(key.clone()),
@@ -121,6 +122,7 @@ impl Draft<'_> {
         if self
             .get(&RecordKey::Message(timer.agent, timer.message))
             .is_none()
+            && !self.agent(timer.agent).is_finished()
             && let Ok(id) = self.post(timer.agent, None, Some(&timer.name), &Payload::null(), None)
         {
             timer.message = id;

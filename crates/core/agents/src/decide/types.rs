@@ -78,11 +78,14 @@ impl Draft<'_> {
         if new.changes_owner || current.is_none_or(|it| it.template != new.template) {
             self.check_memory(&new.namespace)?;
             let number = record.versions.last().map_or(1, |last| last.number + 1);
+            let has_worked = (record.versions.iter())
+                .any(|it| !it.untested && it.template.program == new.template.program);
             record.versions.push(TypeVersion {
                 number,
                 template: new.template.clone(),
                 schedule: None,
                 rejected: false,
+                untested: !has_worked,
                 created: self.now,
             });
             if new.changes_owner {

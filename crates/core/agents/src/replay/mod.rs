@@ -12,7 +12,7 @@ mod unvisited;
 pub(crate) use history::enclosing_steps;
 pub use records::{
     Divergence, ProgramEpochs, ReplayMark, ReplayOptions, ReplayRule, ReplayStage, ReplayUpdate,
-    StepSummary,
+    SkippedStep, StepSummary,
 };
 pub use tracker::{ReplayTracker, ReplayVerdict};
-pub(crate) use unvisited::label;
+pub(crate) use unvisited::{label, labels};

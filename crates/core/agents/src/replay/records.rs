@@ -3,7 +3,7 @@
 use prism_types::is_default;
 use serde::{Deserialize, Serialize};
 
-use crate::Text;
+use crate::{Payload, Text};
 
 /// Version counters (epochs) of an agent's program.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -81,6 +81,17 @@ pub struct ReplayOptions {
     pub defined: Option<Vec<Text>>,
     /// Whether steps recorded by an earlier program version remain to be replayed. Set by the tracker.
     pub inserted: bool,
+    /// Set by the tracker if an operator has skipped the step in this old iteration.
+    pub skipped: Option<SkippedStep>,
+}
+
+/// A step that an upgrade added, and that does not run between two recorded receives.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SkippedStep {
+    /// The step's name without digests and numbers.
+    pub labels: Text,
+    /// The inline result to record, if the operator gave one.
+    pub result: Option<Payload>,
 }
 
 /// Progress of a run's replay, persisted for use after a leader change.
@@ -117,6 +128,9 @@ pub struct Divergence {
     pub requested: StepSummary,
     /// Whether another version of the program may have recorded the step.
     pub upgraded: bool,
+    /// Whether the call is a step that an upgrade added between two recorded receives.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub added: bool,
 }
 
 /// The recorded step or the requested call in a [`Divergence`].

@@ -7,8 +7,8 @@ use prism_types::{AgentId, Millis, TimeMs};
 
 use super::history::{ExpectedStep, enclosing_steps, expected_steps, split};
 use super::polls::SetAsideReceives;
-use super::unvisited::UnvisitedSteps;
-use super::{Divergence, ReplayRule, ReplayStage, ReplayUpdate, StepSummary};
+use super::unvisited::{UnvisitedSteps, labels};
+use super::{Divergence, ReplayRule, ReplayStage, ReplayUpdate, SkippedStep, StepSummary};
 use crate::{AgentRecord, AgentTable, ProgramCall, StepKind, StepRecord, StepState, Text};
 
 /// Minimum time that an idle program gets to request another recorded step.
@@ -48,6 +48,7 @@ pub struct ReplayTracker {
     partial: bool,
     unvisited: UnvisitedSteps,
     receives: SetAsideReceives,
+    skipped: Box<[SkippedStep]>,
     stall: Option<Stall>,
 }
 
@@ -65,6 +66,7 @@ impl ReplayTracker {
                 false => UnvisitedSteps::default(),
             },
             receives: SetAsideReceives::new(table, agent),
+            skipped: agent.skipped_steps.clone(),
             stall: None,
         }
     }
@@ -94,6 +96,13 @@ impl ReplayTracker {
                     self.unvisited.visit_fiber(fiber);
                 }
             }
+            // An older SDK answered the call with a step, which the end of the turn replaces.
+            ProgramCall::Stash(stash) if stash.turn.is_some() => {
+                let steps = self.unvisited.below(&stash.fiber).map(|it| &it.step);
+                let replies = steps.filter(|step| step.kind == StepKind::Reply);
+                let names = Vec::from_iter(replies.map(|step| step.name.clone()));
+                self.visit_all(&names);
+            }
             _ => {}
         }
         self.decide_patch(call);
@@ -103,6 +112,14 @@ impl ReplayTracker {
         }
         if self.conflict(call).is_some() {
             return false;
+        }
+        if self.added_before(call).is_some()
+            && let ProgramCall::Begin(begin) = &mut *call
+        {
+            let labels = labels(&begin.name);
+            let mut all = self.skipped.iter();
+            begin.replay.skipped = all.find(|it| *it.labels == labels).cloned();
+            return begin.replay.skipped.is_some();
         }
         if let Some(name) = effect_name(call) {
             if self.unvisited.repeated_replacement(name).is_some() {
@@ -148,6 +165,11 @@ impl ReplayTracker {
         }
     }
 
+    /// Returns the `receive` before which the call would add a step to a finished iteration.
+    fn added_before(&self, call: &ProgramCall) -> Option<&ExpectedStep> {
+        effect_name(call).and_then(|_| self.unvisited.next_receive())
+    }
+
     /// Returns the step that a similar call replaced earlier in the replay.
     fn replaced(&self, table: &AgentTable, call: &ProgramCall) -> Option<&ExpectedStep> {
         let (skipped, inserted) = self.unvisited.repeated_replacement(effect_name(call)?)?;
@@ -175,7 +197,9 @@ impl ReplayTracker {
         if agent.epochs.accepted != self.accepted_epoch {
             self.unvisited = UnvisitedSteps::default();
         }
-        let Some(expected) = self.conflict(call).or_else(|| self.replaced(table, call)) else {
+        let conflict = self.conflict(call).or_else(|| self.replaced(table, call));
+        let added = conflict.is_none();
+        let Some(expected) = conflict.or_else(|| self.added_before(call)) else {
             return ReplayVerdict::Proceed;
         };
         if let ProgramCall::CancelSteps(cancel) = call
@@ -209,6 +233,7 @@ impl ReplayTracker {
             },
             requested: summary(call),
             upgraded,
+            added,
         })))
     }
 

@@ -52,6 +52,8 @@ pub(super) struct UnvisitedSteps {
     cursors: BTreeMap<String, usize>,
     /// Insertions, keyed by the [`Group::Shape`] of the inserted step and of the older step.
     insertions: BTreeMap<(Group, Group), Insertion>,
+    /// The position of the latest `receive` whose message the run has replayed.
+    last_message: Option<usize>,
 }
 
 /// Returns the label of `LABEL:DIGEST@STASH#REPEAT`, whose other parts are optional.
@@ -67,8 +69,13 @@ pub(crate) fn label(mut segment: &str) -> &str {
     segment
 }
 
+/// Returns a name with only the label of each segment.
+pub(crate) fn labels(name: &str) -> String {
+    Vec::from_iter(name.split('/').map(label)).join("/")
+}
+
 fn shape(name: &str) -> Group {
-    Group::Shape(Vec::from_iter(name.split('/').map(label)).join("/"))
+    Group::Shape(labels(name))
 }
 
 fn call(name: &str, input: u64) -> Group {
@@ -163,8 +170,12 @@ impl UnvisitedSteps {
 
     fn remove(&mut self, name: &str) -> Option<()> {
         let at = self.names.remove(name)?;
-        for group in groups(&self.steps.remove(&at)?) {
+        let expected = self.steps.remove(&at)?;
+        for group in groups(&expected) {
             self.groups.remove(&(group, at));
+        }
+        if expected.step.message().is_some() {
+            self.last_message = self.last_message.max(Some(at));
         }
         Some(())
     }
@@ -218,6 +229,16 @@ impl UnvisitedSteps {
             let cursor = self.cursors.entry(split(name).0.to_owned()).or_default();
             *cursor = at.max(*cursor);
         }
+    }
+
+    /// Returns the next recorded `receive` if the run is between two, and so in a finished iteration.
+    pub fn next_receive(&self) -> Option<&ExpectedStep> {
+        let after = (Group::Receive, self.last_message?);
+        let (_, at) = self
+            .groups
+            .range(after..(Group::Receive, usize::MAX))
+            .next()?;
+        self.steps.get(at).filter(|_| !self.is_caught_up())
     }
 
     /// Whether a new step would run ahead of steps that an earlier program recorded.

@@ -34,12 +34,14 @@ pub struct VersionCount {
 pub struct RolloutPlan {
     /// Agents that move at once.
     pub now: u64,
-    /// Running agents that move when they next wait.
+    /// Agents that move when they next wait, or after their open turn.
     pub later: u64,
     /// Agents that keep their version.
     pub unchanged: u64,
     /// Those of `now` that are parked or failed, and resume.
     pub resumed: u64,
+    /// Those that move and do not use turns, so that the new program replays their journals.
+    pub replaying: u64,
 }
 
 impl AgentTable {
@@ -134,7 +136,10 @@ impl AgentTable {
     pub fn rollout_plan(&self, of: &AgentType) -> RolloutPlan {
         let mut plan = RolloutPlan::default();
         for agent in self.below_type(of, &of.prefix()) {
-            match of.target_for(agent) {
+            let target = of.target_for(agent);
+            let replays = agent.turns.is_none() && agent.journal_steps() > 1;
+            plan.replaying += u64::from(target.is_some() && replays);
+            match target {
                 None => plan.unchanged += u64::from(agent.membership.is_some()),
                 Some(_) if of.can_move(agent) => {
                     plan.now += 1;

@@ -52,6 +52,9 @@ pub struct TypeVersion {
     pub schedule: Option<TypeSchedule>,
     /// Whether its rollout halted, or a rollback left it.
     pub rejected: bool,
+    /// Whether no agent has worked on its program yet.
+    #[serde(default, skip_serializing_if = "prism_types::is_default")]
+    pub untested: bool,
     /// The time of the deploy.
     pub created: TimeMs,
 }
@@ -125,11 +128,11 @@ impl AgentType {
         }
     }
 
-    /// The newest version before the current one that was not rejected.
+    /// The newest version before the current one that has worked and was not rejected.
     pub fn earlier(&self) -> Option<&TypeVersion> {
         self.versions
             .iter()
-            .rfind(|it| it.number < self.current && !it.rejected)
+            .rfind(|it| it.number < self.current && !it.rejected && !it.untested)
     }
 
     /// The ID under which a version's owner is stored. Each version has its own, so that a fallback

@@ -37,7 +37,7 @@ pub enum Trial {
     Untried,
     /// It has had a process, but no outcome.
     Started,
-    /// It has waited or completed.
+    /// It has waited, completed or finished a turn without an error.
     Passed,
     /// It has failed, parked or crashed repeatedly.
     Failed,
@@ -63,6 +63,9 @@ pub struct TypeRollout {
     pub fresh: TrialTally,
     /// Agents with a journal from another version. New agents that pass must not hide their failures.
     pub moved: TrialTally,
+    /// Turns that failed before any agent had worked on this version.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub failed_turns: u64,
     /// Set once too many have failed.
     pub halt: Option<RolloutHalt>,
 }
@@ -108,13 +111,20 @@ impl AgentRecord {
         run.is_some_and(|run| run.metered.is_none() && run.frozen.is_none())
     }
 
-    fn is_orphaned(&self) -> bool {
+    pub(crate) fn is_orphaned(&self) -> bool {
         let cause = self.phase_cause.as_ref();
         cause.is_some_and(|cause| cause.reason == AgentReason::Orphaned)
     }
 }
 
 impl AgentType {
+    pub(crate) fn can_halt(&self) -> bool {
+        self.versions.len() > 1
+            && self.max_failure_percent < 100
+            && !self.rollout.is_rollback
+            && self.rollout.halt.is_none()
+    }
+
     fn is_rejected(&self, number: u32) -> bool {
         self.version(number).is_some_and(|it| it.rejected)
     }
@@ -125,14 +135,14 @@ impl AgentType {
         if self.deleting || agent.deleting || !agent.can_continue() {
             return None;
         }
+        // Any other agent may have recorded steps that the older program does not know.
+        let can_return = member.trial == Trial::Untried
+            || (member.trial == Trial::Started && agent.is_between_turns());
         let target = match &self.rollout.halt {
-            // An agent that has run may have recorded steps that the older program does not know.
-            Some(halt) if member.version == self.current && member.trial == Trial::Untried => {
-                member
-                    .previous
-                    .filter(|number| self.version(*number).is_some())
-                    .or(halt.fallback)
-            }
+            Some(halt) if member.version == self.current && can_return => member
+                .previous
+                .filter(|number| self.version(*number).is_some())
+                .or(halt.fallback),
             Some(_) => None,
             None => {
                 let is_working = member.trial == Trial::Passed
@@ -151,7 +161,11 @@ impl AgentType {
     /// Whether the agent can move now. A rejected version may never wait, so its process is replaced.
     /// So is a run that has not started. If it starts meanwhile, its calls are held until it stops.
     pub fn can_move(&self, agent: &AgentRecord) -> bool {
+        if agent.defers_upgrade() {
+            return false;
+        }
         agent.run.is_none()
+            || agent.is_between_turns()
             || agent.phase == AgentPhase::Waiting
             || (agent.phase == AgentPhase::Active
                 && (agent.is_starting() || self.has_rejected(agent)))

@@ -3,6 +3,7 @@
 use prism_types::named;
 
 use super::*;
+use crate::turns::done;
 
 fn rollback(to: u32) -> C {
     C::Type(AgentTypeCommand::Rollback(namespace(), chat(), to))
@@ -175,6 +176,7 @@ fn a_failing_version_gives_back_the_agents_that_have_not_run_it() {
 #[test]
 fn a_halt_withdraws_the_schedule_of_its_version_even_if_the_deploy_is_repeated() {
     let mut w = deployed();
+    w.sleeper("bob");
     let scheduled = || deploy_with("v2", |new| new.schedule = Some(schedules::daily(None)));
     w.settle(scheduled());
     w.break_agent("alice");
@@ -284,4 +286,59 @@ fn naming_the_halted_version_retries_it() {
     assert_eq!(w.run(deploy("v2")), CommandReply::Deployed(2, false));
     w.settle(rollback(2));
     assert_eq!((w.version(id), w.is_halted()), (2, false));
+}
+
+#[test]
+fn a_version_that_has_never_worked_is_no_fallback() {
+    let mut w = deployed();
+    w.break_agent("alice");
+    w.settle(deploy("v2"));
+    w.break_agent("bob");
+    assert!(w.is_halted());
+    assert_eq!((w.chat().serving().number, w.chat().earlier()), (2, None));
+}
+
+#[test]
+fn only_several_interrupted_steps_halt_a_rollout() {
+    let mut w = deployed();
+    w.settle(deploy("v2"));
+    for key in ["alice", "bob", "carol"] {
+        assert!(!w.is_halted());
+        let id = w.wake(key);
+        w.act(id, "pay", A::Local);
+        w.end(id, crash());
+    }
+    assert!(w.is_halted());
+}
+
+#[test]
+fn an_actor_moves_between_turns_whether_or_not_it_waits() {
+    let mut w = deployed();
+    let id = w.wake("alice");
+    w.begin_turn(id);
+    w.act(id, "calls/nap", A::SleepFor(GRACE));
+    w.sleep_on(id, "calls/nap");
+    w.settle(deploy("v2"));
+    w.advance(GRACE);
+    w.start(id);
+    assert_eq!(w.version(id), 1);
+    w.end_turn(id, done());
+    assert_eq!((w.version(id), w.must_stop(id)), (2, true));
+}
+
+#[test]
+fn a_version_whose_turns_all_fail_halts_and_gives_its_actors_back() {
+    let mut w = deployed();
+    let id = w.wake("alice");
+    w.begin_turn(id);
+    w.end_turn(id, done());
+    w.settle(deploy("v2"));
+    w.restart(id);
+    for _ in 0..3 {
+        assert!(!w.is_halted());
+        w.message("alice");
+        w.begin_turn(id);
+        w.end_turn(id, failure());
+    }
+    assert_eq!((w.is_halted(), w.version(id)), (true, 1));
 }

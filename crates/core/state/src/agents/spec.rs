@@ -27,6 +27,7 @@ pub fn new_agent(spec: &AgentSpec, id: AgentId, request: Digest) -> NewAgent {
 /// The upgrade to a pinned spec. The caller stores payloads that are blobs.
 pub fn agent_upgrade(spec: &AgentSpec, request: Digest) -> Upgrade {
     Upgrade {
+        interrupts_turn: false,
         request,
         program: spec.program.digest(),
         grace: spec.program.grace(),

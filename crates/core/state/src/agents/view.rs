@@ -72,7 +72,7 @@ impl State {
         }
         self.agents.agents().find(|agent| {
             let is_final = agent.is_finished() && !agent.can_continue();
-            (!is_final || agent.run.is_some()) && programs.contains(&agent.program)
+            (!is_final || agent.run.is_some()) && agent.programs().any(|it| programs.contains(&it))
         })
     }
 

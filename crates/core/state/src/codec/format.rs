@@ -20,18 +20,21 @@ pub enum DataFormat {
     Named,
     /// Format 4: the same encoding, with volume records and fields that older servers would drop.
     Volumes,
+    /// Format 5: with the turns of agents, and their encrypted values.
+    Turns,
 }
 
 impl DataFormat {
     /// The newest format of this build.
-    pub const CURRENT: Self = Self::Volumes;
+    pub const CURRENT: Self = Self::Turns;
 
     /// The newest format that a node reads, given the `data_format` number in its facts.
     pub fn from_reported(number: u32) -> Self {
         match number {
             0..3 => Self::Legacy,
             3 => Self::Named,
-            4.. => Self::Volumes,
+            4 => Self::Volumes,
+            5.. => Self::Turns,
         }
     }
 
@@ -39,7 +42,7 @@ impl DataFormat {
     pub(crate) fn encode<T: Serialize>(self, record: &T, legacy: fn(&T) -> Vec<u8>) -> Vec<u8> {
         match self {
             Self::Legacy => legacy(record),
-            Self::Named | Self::Volumes => encode_named(record),
+            Self::Named | Self::Volumes | Self::Turns => encode_named(record),
         }
     }
 }

@@ -1,13 +1,15 @@
-//! Moves the journals of idle agents to blobs, and restores them before the next run.
+//! Moves the journals of idle agents to blobs, and restores them before the next run. The same
+//! loop archives finished turns.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::future::{join, join_all};
 use prism_agents::{AgentCommand, BlobRef};
 use prism_state::State;
-use prism_types::{AgentId, ConditionKind, Reason};
+use prism_types::{AgentId, ConditionKind, Reason, TimeMs};
 
+use super::turn_archives;
 use crate::{AgentService, Result};
 
 /// Journals that are archived or restored at the same time, and so can share a commit.
@@ -34,26 +36,39 @@ pub(super) async fn restore(
         .map(drop)
 }
 
-pub(super) async fn archive_idle(service: &AgentService) {
-    let due = |s: &State| {
-        let now = service.control.now();
-        let due = s
-            .agents()
-            .archive_candidates()
-            .take_while(|(at, _)| *at <= now);
-        Vec::from_iter(due.take(BATCH).map(|(_, id)| id))
+fn due(candidates: impl Iterator<Item = (TimeMs, AgentId)>, now: TimeMs) -> Vec<AgentId> {
+    let due = candidates.take_while(|(at, _)| *at <= now);
+    Vec::from_iter(due.take(BATCH).map(|(_, id)| id))
+}
+
+pub(super) async fn archive_due(service: &AgentService) {
+    let batches = |s: &State| {
+        let (table, now) = (s.agents(), service.control.now());
+        (
+            due(table.archive_candidates(), now),
+            due(table.turn_archive_candidates(), now),
+        )
     };
     loop {
-        let batch = service.control.read(due).await;
-        let results = join_all(batch.into_iter().map(|id| archive(service, id))).await;
+        let (journals, turns) = service.control.read(batches).await;
+        let (mut results, more) = join(
+            join_all(journals.into_iter().map(|id| archive(service, id))),
+            join_all(
+                turns
+                    .into_iter()
+                    .map(|id| turn_archives::archive(service, id)),
+            ),
+        )
+        .await;
+        results.extend(more);
         let key = ConditionKind::AgentStorage.of("archives");
         if results.iter().any(Result::is_ok) {
             service.control.conditions().clear(&key);
             continue;
         }
-        // A conflict means that the agent woke up.
+        // These mean that the agent woke up or was deleted.
         if let Some(Err(error)) = results.first()
-            && error.reason != Reason::Conflict
+            && !matches!(error.reason, Reason::Conflict | Reason::NotFound)
         {
             tracing::warn!(%error, "could not archive the journals of idle agents; retrying");
             service.control.conditions().raise(key.warning(error));

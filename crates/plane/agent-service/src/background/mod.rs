@@ -1,8 +1,10 @@
-//! The work that no call triggers: following jobs, and archiving and restoring journals.
+//! The work that no call triggers: following jobs, archiving and restoring journals, and watching their size.
 
 mod archives;
+mod capacity;
 mod job_results;
 mod jobs;
+mod turn_archives;
 
 use std::collections::BTreeSet;
 use std::panic::AssertUnwindSafe;
@@ -37,7 +39,8 @@ impl AgentService {
                 archives::needed,
                 archives::restore
             ),
-            archives::archive_idle(&self),
+            archives::archive_due(&self),
+            capacity::report(&self),
         );
     }
 }

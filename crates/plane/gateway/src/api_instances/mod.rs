@@ -27,6 +27,7 @@ pub(crate) static HANDLERS: &[Handler] = handlers! { |app, request|
     AgentList => agents::read::list(app, &request),
     AgentGet => agents::read::get(app, &request),
     AgentSteps => agents::read::steps(app, &request),
+    AgentTurns => agents::turns::list(app, &request),
     AgentPut => agents::apply::put(app, &request),
     AgentUpgrade => agents::apply::upgrade(app, &request),
     AgentTypeList => agents::types::list(app, &request),

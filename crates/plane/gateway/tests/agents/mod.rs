@@ -11,6 +11,7 @@ mod queries;
 mod rights;
 mod steps;
 mod tokens;
+mod turns;
 mod types;
 
 use prism_api::Role;

@@ -7,7 +7,7 @@ use prism_worker::internals::Redactor;
 fn a_secret_is_redacted_across_chunk_boundaries() {
     let (dir, redactor) = (
         tempfile::tempdir().unwrap(),
-        Redactor(prism_agent_host::SecretMask::new(vec![
+        Redactor(prism_api::agent::SecretMask::new(vec![
             b"hunter22".to_vec(),
         ])),
     );

@@ -192,3 +192,23 @@ backend() {
     PYTHONPATH=$sdk PRISM_API=$(context api) PRISM_TOKEN=$(context token) python3 -B backend.py
     same "$(effects)" 'book pen invalid invalid piano crash ink map cup'
 }
+
+turns() {
+    deploy() {
+        agent deploy chat --python none --idle-after 200ms --keep-warm 0s --volume shared:/outside -e VERSION=$1 -- python3 turns.py
+    }
+    turn() { agent turns chat/ann "$1" -o json | field "$2"; }
+    deploy 1; same "$(agent send chat/ann one --wait)" '["1:one"]'
+    ends 1 agent send chat/ann raise --wait 2> error; says 'turn 2 failed: ValueError: refused' cat error
+    agent send chat/ann ask; soon has chat/ann '[state, instance, turn_in_progress]' '["WAITING",null,true]'
+    says 'move after the current turn' deploy 2; agent approve chat/ann
+    same "$(agent call chat/ann chat two)" '["1:one","1:ask","2:two"]'
+    same "$(turn 3 version) $(turn 4 '[version, step_count, body]')" '1 [2,2,"two"]'
+
+    agent send chat/ann crash; soon has chat/ann state PARKED
+    agent send chat/ann three 2> notice; says 'is PARKED.*outcome is unknown' cat notice
+    agent resume chat/ann --skip-turn; soon has chat/ann turns 6
+    same "$(turn 5 state) $(turn 6 result)" 'FAILED ["1:one","1:ask","2:two","2:three"]'
+    same "$(effects)" '1:one 1:raise 1:ask 2:two sms 2:crash 2:three sms'
+    says '"turn":6' api 'agents/chat%2Fann/feed?follow=false'
+}

@@ -54,7 +54,11 @@ pub(crate) fn upgrade(
     }
     admit(d, to.program, &program)?;
     // A program submits jobs with its owner's rights, which another token must not inherit.
-    if d.actor.as_ref() != d.state.owner(id.0) {
+    let changes_owner = d.actor.as_ref() != d.state.owner(id.0);
+    // Nor may the old program continue with other rights than it was given.
+    let old_rights = d.state.agent_program(agent).map(|old| &old.rights);
+    to.interrupts_turn = changes_owner || old_rights != Some(&program.rights);
+    if changes_owner {
         d.changes.extend(
             d.actor
                 .clone()
@@ -145,12 +149,15 @@ pub(crate) fn unused(state: &State, changes: &[Change]) -> Vec<Change> {
         }
     }
     for (id, new) in after {
-        let (old, new) = (
-            state.agents.agent(id).map(|agent| agent.program),
-            new.map(|agent| agent.program),
-        );
-        for (digest, count) in [(old, -1), (new, 1)] {
-            if let Some(digest) = digest.filter(|_| old != new) {
+        let old = state.agents.agent(id).map(Arc::as_ref);
+        if old
+            .zip(new)
+            .is_some_and(|(old, new)| old.programs().eq(new.programs()))
+        {
+            continue;
+        }
+        for (agent, count) in [(old, -1), (new, 1)] {
+            for digest in agent.into_iter().flat_map(|agent| agent.programs()) {
                 *gained.entry(digest).or_default() += count;
             }
         }

@@ -18,8 +18,10 @@ pub(crate) fn upgrade(d: &mut ChangeBuilder<'_>) -> Reply {
             d.push(ClusterChange::Node(Arc::clone(&node.record)));
         }
     }
-    // Until now the volume records were derived from the nodes' offers.
-    d.changes.extend(d.state.volume_changes());
+    if d.meta.data_format < DataFormat::Volumes {
+        // Until now the volume records were derived from the nodes' offers.
+        d.changes.extend(d.state.volume_changes());
+    }
     d.meta.data_format = DataFormat::CURRENT;
     // A new cluster starts in this format, so it has no upgrade to report.
     if d.meta.cluster.is_some() {

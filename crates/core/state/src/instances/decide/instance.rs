@@ -81,7 +81,7 @@ pub(crate) fn store(d: &mut ChangeBuilder<'_>, mut record: InstanceRecord) {
 fn next_generation(d: &ChangeBuilder<'_>, current: u64) -> u64 {
     match d.meta.data_format {
         DataFormat::Legacy => 0,
-        DataFormat::Named | DataFormat::Volumes => current + 1,
+        DataFormat::Named | DataFormat::Volumes | DataFormat::Turns => current + 1,
     }
 }
 

@@ -217,7 +217,7 @@ pub(crate) fn start_instance(
         disk_node: None,
         placement_note: match d.meta.data_format {
             DataFormat::Legacy => String::new(),
-            DataFormat::Named | DataFormat::Volumes => note.to_owned(),
+            DataFormat::Named | DataFormat::Volumes | DataFormat::Turns => note.to_owned(),
         },
         ..instance.clone()
     };

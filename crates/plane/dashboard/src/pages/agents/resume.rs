@@ -20,6 +20,8 @@ struct ResumePage {
     divergence: Option<(Table, &'static str)>,
     /// The step that needs a decision, with a link to it.
     step: Option<(String, Cell)>,
+    is_in_turn: bool,
+    has_added_step: bool,
     is_restored: bool,
     /// Set if the budget is used up.
     usage: Option<Facts>,
@@ -67,6 +69,8 @@ async fn render(cx: &PageContext, form: FormData, error: Option<PageError>) -> P
         error: error.map(|error| format::capitalize(&error.message)),
         message: agent.message.as_deref().map(format::capitalize),
         step: step.map(|name| (name.to_owned(), super::steps::link(cx, &agent, name))),
+        is_in_turn: agent.turn_in_progress,
+        has_added_step: agent.divergence.as_ref().is_some_and(|it| it.added),
         is_restored: agent.reason.as_deref() == Some("restored"),
         divergence: super::divergence::table(cx, &agent)
             .zip(agent.divergence.as_ref().map(DivergenceView::advice)),
@@ -97,7 +101,10 @@ pub(super) fn request(form: &FormData) -> PageResult<ResumeBody> {
     }
     Ok(ResumeBody {
         release: (decision == "release").then_some(true),
-        step: (!step.is_empty() && decision != "release").then(|| step.to_owned()),
+        skip: (decision == "skip").then_some(true),
+        skip_turn: (decision == "skip_turn").then_some(true),
+        step: (!step.is_empty() && !matches!(decision, "release" | "skip_turn"))
+            .then(|| step.to_owned()),
         retry: (decision == "retry").then_some(true),
         result,
         fail: (decision == "fail").then_some(true),

@@ -95,7 +95,7 @@ pub(crate) async fn rollback(app: &App, request: &ApiRequest) -> ApiResult<Respo
     let body: AgentTypeRollbackBody = parse_body(&request.body)?;
     let to = body.version.or(of.earlier().map(|it| it.number)).ok_or_else(|| {
         let message = format!(
-            "agent type {} has no version before {} that was not rejected; name a version, or deploy a fix",
+            "agent type {} has no version before {} that has worked and was not rejected; name a version, or deploy a fix",
             of.name, of.current
         );
         ApiError::new(Reason::WrongState, message)
@@ -155,6 +155,7 @@ fn outcome(state: &State, of: &AgentType, changed: bool) -> AgentTypeDeployed {
         upgraded: plan.now,
         resumed: plan.resumed,
         deferred: plan.later,
+        replaying: plan.replaying,
         unchanged: plan.unchanged,
         agent_type: types::view(state, of),
     }

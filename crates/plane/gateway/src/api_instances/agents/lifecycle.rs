@@ -54,7 +54,20 @@ async fn resume(app: &App, request: &ApiRequest, agent: &AgentRecord) -> ApiResu
             ));
         }
     };
+    let is_set = |flag: Option<bool>| flag == Some(true);
+    let (skip_added, skip_turn) = (is_set(body.skip), is_set(body.skip_turn));
+    let decides = is_set(body.retry)
+        || is_set(body.fail)
+        || is_set(body.accept_divergence)
+        || body.step.is_some();
+    if (skip_added && decides) || (skip_turn && (decides || skip_added || body.result.is_some())) {
+        return Err(ApiError::invalid(
+            "`skip` can only be combined with `result`, and `skip_turn` with no other decision",
+        ));
+    }
     Ok(Resume {
+        skip_added,
+        skip_turn,
         step: body.step.map(Text::from),
         resolution,
         accept_divergence: body.accept_divergence == Some(true),

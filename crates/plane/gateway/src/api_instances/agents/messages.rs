@@ -7,7 +7,8 @@ use axum::http::Response;
 use prism_agent_service::{CALL_TIMEOUT, views};
 use prism_agents::{AgentCommand, AgentRecord, CommandReply, NewMessage, Text};
 use prism_api::agent::{
-    CallBody, CallState, CallView, MessageBody, MessageSent, PublishBody, Published, parse_body,
+    AgentBlocked, CallBody, CallState, CallView, MessageBody, MessageSent, PublishBody, Published,
+    parse_body,
 };
 use prism_state::State;
 use prism_types::Id;
@@ -38,9 +39,28 @@ pub(crate) async fn send(app: &App, request: &ApiRequest) -> ApiResult<Response<
     )
     .await?
     {
-        CommandReply::Sent(id) => response::json(&MessageSent { id: id.to_string() }),
+        CommandReply::Sent(id) => {
+            let read = |s: &State| blocked(s, request, s.agents().agent(agent.id)?);
+            response::json(&MessageSent {
+                id: id.to_string(),
+                blocked: app.control.read(read).await,
+            })
+        }
         other => Err(unexpected(other)),
     }
+}
+
+/// The explanation can quote an exception, which is not for an end user.
+fn blocked(state: &State, request: &ApiRequest, agent: &AgentRecord) -> Option<AgentBlocked> {
+    let mut blocked = views::blocked(agent)?;
+    let token = request
+        .caller
+        .as_ref()
+        .and_then(|caller| state.token(caller.token));
+    blocked
+        .message
+        .take_if(|_| token.is_some_and(|token| token.browser.is_some()));
+    Some(blocked)
 }
 
 pub(crate) async fn publish(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
@@ -117,15 +137,17 @@ async fn await_reply(
             .filter(|call| call.method.is_some())
             .cloned()
     };
+    let blocked = |s: &State| blocked(s, request, s.agents().agent(agent.id)?);
     if let Some(limit) = request.query.duration("wait") {
-        let has_ended = |s: &State| record(s).is_none_or(|call| call.outcome.is_some());
+        let until_blocked = request.query.flag("until_blocked");
+        let has_ended = |s: &State| {
+            record(s).is_none_or(|call| call.outcome.is_some())
+                || (until_blocked && blocked(s).is_some())
+        };
         watch::until(app, request, (agent.id.0, limit), has_ended).await?;
     }
-    let call = app
-        .control
-        .read(record)
-        .await
-        .ok_or_else(|| missing("open or recent call", &id.to_string()))?;
+    let (call, blocked) = app.control.read(|s| (record(s), blocked(s))).await;
+    let call = call.ok_or_else(|| missing("open or recent call", &id.to_string()))?;
     let (state, result, error) = match &call.outcome {
         None => (CallState::Waiting, None, None),
         Some(Ok(result)) => (
@@ -145,5 +167,6 @@ async fn await_reply(
         state,
         result,
         error,
+        blocked: blocked.filter(|_| state == CallState::Waiting),
     })
 }

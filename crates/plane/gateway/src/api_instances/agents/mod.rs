@@ -16,6 +16,7 @@ pub(crate) mod read;
 mod recipient;
 pub(crate) mod step_stream;
 pub(crate) mod tokens;
+pub(crate) mod turns;
 pub(crate) mod types;
 
 use std::sync::Arc;

@@ -26,11 +26,20 @@ pub(crate) async fn call(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Resp
         request.route.agent_call().unwrap_or_default(),
         &request.body,
     )?;
+    let context = |fence, token| {
+        let caller = Caller {
+            agent: agent.id,
+            fence,
+            instance: None,
+        };
+        CallContext::outside(caller, agent.namespace.clone(), token)
+    };
     let fence = match (&call, request.query.number("fence")) {
         (_, Some(fence)) => fence,
         (AgentCall::Start(_), None) if agent.external => 0,
         (AgentCall::Start(start), None) if start.methods.is_none() => {
-            return response::json(&app.agents.start_reply(agent.id, agent.fence).await?);
+            let context = context(agent.fence, None);
+            return response::json(&app.agents.start_reply(&context, agent.fence).await?);
         }
         _ => {
             return Err(
@@ -45,15 +54,7 @@ pub(crate) async fn call(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Resp
     if let (AgentCall::Step(step), Some(key)) = (&mut call, &request.key) {
         step.token.get_or_insert_with(|| key.key.to_string());
     }
-    let context = CallContext {
-        caller: Caller {
-            agent: agent.id,
-            fence,
-            instance: None,
-        },
-        namespace: agent.namespace.clone(),
-        token,
-    };
+    let context = context(fence, token);
     let mut reply = Err(Rejection::unknown(
         Reason::NotLeader,
         "the server stopped before it could answer; repeat the call",

@@ -28,8 +28,26 @@ pub(super) fn status(agent: &AgentView) -> String {
 }
 
 pub(super) fn next_step(agent: &AgentView) -> Option<String> {
+    let is_in_turn = agent.state == AgentState::Parked && agent.turn_in_progress;
+    let remedy = remedy(agent)?;
+    Some(match is_in_turn {
+        true => format!(
+            "{remedy}\nor fail this turn and serve the next message:\n{} --skip-turn",
+            command("resume", agent)
+        ),
+        false => remedy,
+    })
+}
+
+fn remedy(agent: &AgentView) -> Option<String> {
     let resume = command("resume", agent);
     if let (AgentState::Parked, Some(divergence)) = (agent.state, &agent.divergence) {
+        if divergence.added {
+            return Some(format!(
+                "{} and deploy again, or run one of:\n{resume} --skip   # skip it for the earlier messages\n{resume} --accept-divergence   # run it for each of them",
+                divergence.advice()
+            ));
+        }
         return Some(format!(
             "{}, then run:\n{resume}\nor run the new steps, which can repeat recorded effects:\n{resume} --accept-divergence",
             divergence.advice()

@@ -62,6 +62,12 @@ pub struct ResumeArgs {
     /// Let a diverged program run its new steps, which can repeat recorded effects
     #[arg(long)]
     accept_divergence: bool,
+    /// Skip a step that an upgrade added, for all earlier messages; --result gives its result
+    #[arg(long, conflicts_with_all = ["retry", "fail", "accept_divergence", "step"])]
+    skip: bool,
+    /// Fail the turn in progress without running it further, and serve the next message
+    #[arg(long, conflicts_with_all = ["decision", "accept_divergence", "skip"])]
+    skip_turn: bool,
     /// The step to decide [default: the step that parked the agent]
     #[arg(long, value_name = "NAME", requires = "decision")]
     step: Option<String>,
@@ -118,6 +124,8 @@ pub(super) async fn resume(
         result: args.result.as_deref().map(json_arg::read).transpose()?,
         fail: args.fail.then_some(true),
         accept_divergence: args.accept_divergence.then_some(true),
+        skip: args.skip.then_some(true),
+        skip_turn: args.skip_turn.then_some(true),
         release: None,
         budget: args.budget.body(),
     };

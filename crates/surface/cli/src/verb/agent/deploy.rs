@@ -143,6 +143,12 @@ fn report(answer: &Value, is_dry_run: bool, out: &CliOutput) -> Result<(), Failu
         }
     }
     show::confirm(answer, &summary, out)?;
+    if is_dry_run && result.changed && result.replaying > 0 {
+        out.note(&format!(
+            "{} would replay recorded steps; a step added between two handled messages parks an agent and halts the rollout",
+            human::plural(result.replaying, "agent")
+        ));
+    }
     match &of.message {
         None => Ok(()),
         Some(why) => Err(Failure::internal(format!("the rollout has halted: {why}"))

@@ -1,16 +1,23 @@
 //! `agent send` and `agent call`.
 
+use std::time::Duration;
+
 use clap::Args;
-use prism_api::agent::{CallBody, CallState, MessageBody, PublishBody, Span};
+use prism_api::agent::{
+    AgentBlocked, CallBody, CallState, MessageBody, PublishBody, Span, StepError, TurnView,
+};
 use prism_api::{ApiRequest, routes};
 use prism_types::{Millis, Reason, parse_duration};
 
-use super::show;
+use super::{advice, get, show};
 use crate::exit::Failure;
 use crate::json_arg;
 use crate::output::{CliOutput, Format, human, text};
-use crate::server::Server;
+use crate::server::{Server, typed};
 use crate::verb::workload::wait::LONG_POLL;
+
+/// The pause after a wait that ended without the turn.
+const TURN_POLL: Duration = Duration::from_secs(1);
 
 /// Send a message to an agent or a topic.
 #[derive(Args, Debug)]
@@ -26,6 +33,9 @@ pub struct SendArgs {
     /// Publish to all subscribers of a topic
     #[arg(long, conflicts_with = "subject")]
     topic: bool,
+    /// Wait for the actor's turn, and print its result
+    #[arg(long, conflicts_with = "topic")]
+    wait: bool,
     /// Idempotency key: repeating the command with it sends nothing new
     #[arg(long)]
     key: Option<String>,
@@ -68,8 +78,66 @@ pub(super) async fn send(args: SendArgs, server: &Server, out: &CliOutput) -> Re
     }
     let request =
         keyed(routes::AgentSend, &args.to, args.key).exact_json(&MessageBody { subject, body });
-    let answer = server.request(request).await?;
-    show::confirm(&answer, &format!("sent to agent {}", args.to), out)
+    let (sent, answer) = server.fetch(request).await?;
+    if args.wait {
+        return await_turn(&args.to, &sent.id, server, out).await;
+    }
+    show::confirm(&answer, &format!("sent to agent {}", args.to), out)?;
+    if let Some(blocked) = &sent.blocked {
+        report_blocked(&args.to, "message", blocked, out);
+    }
+    Ok(())
+}
+
+fn report_blocked(agent: &str, noun: &str, blocked: &AgentBlocked, out: &CliOutput) {
+    let (state, why) = (
+        blocked.state,
+        blocked.message.as_ref().unwrap_or(&blocked.reason),
+    );
+    out.note(&format!(
+        "agent {agent} is {state}: {}\n  the {noun} stays queued until it is resumed; see: prismctl agent get {}",
+        text::escape(why),
+        text::quoted(agent)
+    ));
+}
+
+async fn await_turn(
+    name: &str,
+    message: &str,
+    server: &Server,
+    out: &CliOutput,
+) -> Result<(), Failure> {
+    let mut is_last_look = false;
+    loop {
+        let request = routes::AgentTurns.at(name).query("message", message);
+        let page = server.request(request.waiting(LONG_POLL)).await?;
+        if let Some(answer) = page["items"].get(0) {
+            let turn: TurnView = typed(answer)?;
+            return print_outcome(
+                answer,
+                turn.error,
+                &format!("turn {}", turn.number),
+                name,
+                out,
+            );
+        }
+        let agent = get::view(name, server).await?;
+        let has_read_it = agent.turns.is_none() && agent.mailbox == 0;
+        let problem = match advice::next_step(&agent) {
+            Some(_) => format!("{}; the message stays queued", advice::status(&agent)),
+            None if agent.state.is_finished() => advice::status(&agent),
+            None if has_read_it && is_last_look => {
+                format!("agent {name} got the message, but has no turns; wait only for an actor")
+            }
+            None => {
+                is_last_look = has_read_it;
+                tokio::time::sleep(TURN_POLL).await;
+                continue;
+            }
+        };
+        let failure = Failure::internal(problem).with_reason(Reason::WrongState, "");
+        return Err(failure.or_next(advice::next_step(&agent)).after_change());
+    }
 }
 
 pub(super) async fn call(args: CallArgs, server: &Server, out: &CliOutput) -> Result<(), Failure> {
@@ -80,19 +148,40 @@ pub(super) async fn call(args: CallArgs, server: &Server, out: &CliOutput) -> Re
     };
     let request = keyed(routes::AgentCallCreate, &args.agent, args.key).exact_json(&body);
     let (mut call, mut answer) = server.fetch(request).await?;
+    let (mut knows_blocked, mut is_reported) = (true, false);
     while call.state == CallState::Waiting {
-        let poll = routes::AgentCallGet.at(&args.agent).at(call.id);
-        (call, answer) = server.fetch(poll.waiting(LONG_POLL)).await?;
+        if let Some(blocked) = call.blocked.as_ref().filter(|_| !is_reported) {
+            report_blocked(&args.agent, "call", blocked, out);
+        }
+        is_reported = call.blocked.is_some();
+        let poll = routes::AgentCallGet.at(&args.agent).at(&call.id);
+        let poll = poll.flag("until_blocked", knows_blocked && !is_reported);
+        match server.fetch(poll.waiting(LONG_POLL)).await {
+            // An older server refuses the parameter.
+            Err(e) if knows_blocked && e.reason() == Some(Reason::Invalid) => knows_blocked = false,
+            fetched => (call, answer) = fetched?,
+        }
     }
-    if call.error.is_none() || out.format != Format::Table {
-        show::print_field(&answer, "result", out)?;
+    let subject = format!("the call to {}", body.method);
+    print_outcome(&answer, call.error, &subject, &args.agent, out)
+}
+
+fn print_outcome(
+    answer: &serde_json::Value,
+    error: Option<StepError>,
+    subject: &str,
+    agent: &str,
+    out: &CliOutput,
+) -> Result<(), Failure> {
+    if error.is_none() || out.format != Format::Table {
+        show::print_field(answer, "result", out)?;
     }
-    let Some(error) = call.error else {
+    let Some(error) = error else {
         return Ok(());
     };
     let reason = serde_json::from_value(error.code.into()).unwrap_or(Reason::WrongState);
-    let message = format!("the call to {} failed: {}", body.method, error.message);
+    let message = format!("{subject} failed: {}", error.message);
     Err(Failure::internal(text::escape(&message))
         .with_reason(reason, "")
-        .next(format!("prismctl agent get {}", args.agent)))
+        .next(format!("prismctl agent get {agent}")))
 }

@@ -17,6 +17,7 @@ mod start;
 mod state;
 mod stream;
 mod token;
+mod turns;
 mod types;
 
 use clap::{Args, Subcommand};
@@ -61,6 +62,8 @@ pub enum AgentCommand {
     Ls(LsArgs),
     /// Show an agent with its steps, sub-agents, approvals and budget
     Get(get::GetArgs),
+    /// List the finished turns of an agent, or show one
+    Turns(turns::TurnsArgs),
     /// Print the output of an agent
     Logs(logs::LogsArgs),
     /// Send a message to an agent or a topic
@@ -131,6 +134,7 @@ impl AgentCommand {
             self,
             Self::Ls(_)
                 | Self::Get(_)
+                | Self::Turns(_)
                 | Self::Logs(_)
                 | Self::Approvals { .. }
                 | Self::State(_)
@@ -163,6 +167,7 @@ pub async fn run(command: AgentCommand, server: &Server, out: &CliOutput) -> Cli
         AgentCommand::Types(args) => types::show(&args, server, out).await?,
         AgentCommand::Undeploy(args) => types::undeploy(&args, server, out).await?,
         AgentCommand::Get(args) => get::run(&args, server, out).await?,
+        AgentCommand::Turns(args) => turns::run(&args, server, out).await?,
         AgentCommand::Logs(args) => logs::run(&args, server, out).await?,
         AgentCommand::Send(args) => message::send(args, server, out).await?,
         AgentCommand::Call(args) => message::call(args, server, out).await?,

@@ -138,6 +138,15 @@ pub(super) fn fields(agent: &AgentView, answer: &Value) -> Table {
             ),
         ),
         ("version", optional(&agent.version.map(|it| it.to_string()))),
+        ("turns", optional(&agent.turns.map(|it| it.to_string()))),
+        (
+            "upgrade",
+            optional(
+                &agent
+                    .upgrade_pending
+                    .then(|| "after the current turn".to_owned()),
+            ),
+        ),
         ("owner", optional(&agent.owner)),
         (
             "rights",

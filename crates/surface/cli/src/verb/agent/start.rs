@@ -140,8 +140,16 @@ pub(super) async fn upgrade(
     let answer = spec
         .send(routes::AgentUpgrade, TimeLimit::start(None), out)
         .await?;
-    show::confirm(&answer, &format!("upgraded agent {}", spec.name), out)?;
-    if let Some(notice) = advice::notice(&typed(&answer)?) {
+    let agent: prism_api::agent::AgentView = typed(&answer)?;
+    let summary = match agent.upgrade_pending {
+        true => format!(
+            "agent {} will be upgraded after its current turn",
+            spec.name
+        ),
+        false => format!("upgraded agent {}", spec.name),
+    };
+    show::confirm(&answer, &summary, out)?;
+    if let Some(notice) = advice::notice(&agent) {
         out.note(&notice);
     }
     Ok(())

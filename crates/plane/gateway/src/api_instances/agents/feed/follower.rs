@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use prism_agent_service::TurnSelector;
 use prism_agents::{AgentRecord, StepRecord, StepState, StepWait};
-use prism_api::agent::FeedEvent;
+use prism_api::agent::{FeedEvent, TurnView};
 use prism_control::StepTap;
 use prism_state::State;
 use prism_types::{AgentId, Id, NodeId};
@@ -128,7 +129,11 @@ impl FeedFollower {
             return Ok(false);
         };
         self.is_behind &= steps.len() == StepTap::STEPS_MAX;
+        let mut turns = self.unsent_turns(agent).await?;
         for step in steps {
+            while let Some(turn) = turns.pop_if(|turn| Some(turn.sequence) < step.sequence) {
+                self.out.turn(&turn).await?;
+            }
             let stream = match step.kind.is_local() && !agent.external {
                 true => Some(text::send_rest(&mut self.out, &mut self.source, &step).await?),
                 false => None,
@@ -136,10 +141,24 @@ impl FeedFollower {
             self.out.outcome(&step, stream).await?;
         }
         if !self.is_behind {
+            while let Some(turn) = turns.pop() {
+                self.out.turn(&turn).await?;
+            }
             self.out.cursor.sequence = agent.sequence;
         }
         self.tap.advance(self.out.cursor.sequence);
         Ok(!self.is_behind)
+    }
+
+    /// The turns that `agent` counts and the reader lacks, newest first.
+    async fn unsent_turns(&self, agent: &AgentRecord) -> Result<Vec<TurnView>, ApiError> {
+        if agent.turns.is_none() {
+            return Ok(Vec::new());
+        }
+        let since = TurnSelector::Since(self.out.cursor.sequence);
+        let mut turns = self.app.agents.turns(agent.id, since, usize::MAX).await?;
+        turns.retain(|turn| turn.sequence <= agent.sequence);
+        Ok(turns)
     }
 
     /// The next finished steps. `None` if a stash may have dropped one of them meanwhile.

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use prism_agents::{AgentRecord, StepRecord, StepResult};
-use prism_api::agent::{FeedEvent, StreamState};
+use prism_api::agent::{FeedEvent, StreamState, TurnView};
 use prism_types::Id;
 
 use super::cursor::{FeedCursor, SentText};
@@ -155,6 +155,19 @@ impl FeedWriter {
             ..about(step)
         };
         self.send("step", &data).await
+    }
+
+    /// Leaves out the result and the error's message, as for a step.
+    pub async fn turn(&mut self, turn: &TurnView) -> Result<(), ReaderGone> {
+        self.cursor.sequence = turn.sequence;
+        let data = FeedEvent {
+            turn: Some(turn.number),
+            message: Some(turn.message.clone()),
+            state: Some(turn.state.to_string()),
+            error: turn.error.as_ref().map(|error| error.code.clone()),
+            ..FeedEvent::default()
+        };
+        self.send("turn", &data).await
     }
 
     pub async fn end(&mut self, reason: EndReason) -> Result<(), ReaderGone> {

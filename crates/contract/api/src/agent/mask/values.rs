@@ -1,0 +1,100 @@
+//! Masks a JSON value, and keeps what is needed to undo that.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use super::SecretMask;
+use crate::agent::Json;
+
+/// What masking has removed from one value.
+#[derive(Default, Serialize, Deserialize)]
+pub struct MaskedParts {
+    /// The secrets that the value contained.
+    pub secrets: BTreeSet<Vec<u8>>,
+    /// Ranges of the masked text in ascending order, each with its original bytes.
+    ranges: Vec<(usize, usize, Vec<u8>)>,
+}
+
+prism_types::opaque_debug!(MaskedParts);
+
+impl MaskedParts {
+    /// Returns the original of the value that these parts were removed from.
+    pub fn restore(&self, masked: &str) -> Option<Json> {
+        let (masked, mut text, mut copied) = (masked.as_bytes(), Vec::new(), 0);
+        for (start, end, original) in &self.ranges {
+            text.extend_from_slice(masked.get(copied..*start)?);
+            text.extend_from_slice(original);
+            copied = *end;
+        }
+        text.extend_from_slice(masked.get(copied..)?);
+        Json::new(String::from_utf8(text).ok()?).ok()
+    }
+
+    /// Notes that the string literal at `start` replaced `original`.
+    fn add(&mut self, start: usize, masked: &str, original: &str) {
+        if masked.len() != original.len() {
+            return self
+                .ranges
+                .push((start, start + masked.len(), original.into()));
+        }
+        for (at, (new, old)) in (start..).zip(masked.bytes().zip(original.bytes())) {
+            match self.ranges.last_mut() {
+                _ if new == old => {}
+                Some((_, end, bytes)) if *end == at => {
+                    *end += 1;
+                    bytes.push(old);
+                }
+                _ => self.ranges.push((at, at + 1, vec![old])),
+            }
+        }
+    }
+}
+
+impl SecretMask {
+    /// Masks strings and keys after decoding their escapes. Returns `None` if there is no secret.
+    pub fn json(&self, json: &Json) -> Option<(Json, MaskedParts)> {
+        let text = Some(json.as_str()).filter(|_| !self.is_empty())?;
+        let (mut masked, mut parts) = (String::new(), MaskedParts::default());
+        let (mut opening, mut copied) = (None, 0);
+        let mut bytes = text.bytes().enumerate();
+        while let Some((at, byte)) = bytes.next() {
+            match (byte, opening) {
+                (b'\\', _) => _ = bytes.next(),
+                (b'"', None) => opening = Some(at),
+                (b'"', Some(start)) => {
+                    opening = None;
+                    let original = &text[start..=at];
+                    if let Some(literal) = self.string_literal(original, &mut parts.secrets) {
+                        masked.push_str(&text[copied..start]);
+                        parts.add(masked.len(), literal.as_str(), original);
+                        masked.push_str(literal.as_str());
+                        copied = at + 1;
+                    }
+                }
+                _ => {}
+            }
+        }
+        (copied > 0).then(|| {
+            let masked = Json::new(masked + &text[copied..]);
+            (masked.expect("only strings were replaced"), parts)
+        })
+    }
+
+    /// Masks a value for good.
+    pub fn json_in_place(&self, json: &mut Json) {
+        if let Some((masked, _)) = self.json(json) {
+            *json = masked;
+        }
+    }
+
+    fn string_literal(&self, literal: &str, found: &mut BTreeSet<Vec<u8>>) -> Option<Json> {
+        // Unlike `String`, `Bytes` accepts lone surrogates.
+        let mut decoded = Vec::from(serde_json::from_str::<Bytes>(literal).ok()?);
+        let present = self.0.iter().filter(|it| it.find(&decoded).is_some());
+        found.extend(present.map(|secret| secret.needle().to_vec()));
+        let changed = self.bytes(&mut decoded, usize::MAX);
+        changed.then(|| Json::of(&String::from_utf8_lossy(&decoded)))
+    }
+}

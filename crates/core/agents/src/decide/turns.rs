@@ -1,0 +1,214 @@
+//! Begins, ends, skips and archives turns, and applies the upgrades that wait for them.
+
+use std::sync::Arc;
+
+use prism_types::{AgentId, Reason};
+
+use super::finish::{Outcome, bounded};
+use super::journal::{fiber_prefix, with_prefix};
+use super::{Draft, Result, reject};
+use crate::limits::{TURN_STEPS_KEPT, TURNS_KEPT};
+use crate::{
+    AgentTurns, NewStash, OpenTurn, Payload, Record, RecordKey, StepError, StepRecord, Text,
+    TurnArchive, TurnRecord,
+};
+
+impl Draft<'_> {
+    pub fn update_turns(&mut self, id: AgentId, edit: impl FnOnce(&mut AgentTurns)) {
+        self.update(id, |agent| edit(agent.turns.get_or_insert_default()));
+    }
+
+    fn turn_receive(&self, id: AgentId) -> Option<&Text> {
+        self.agent(id).turns.as_ref()?.receive.as_ref()
+    }
+
+    /// Makes the message of this `receive` step start the next turn.
+    pub fn expect_turn(&mut self, id: AgentId, receive: &Text) {
+        if self.turn_receive(id) != Some(receive) {
+            self.update_turns(id, |turns| {
+                (turns.receive, turns.open) = (Some(receive.clone()), None);
+            });
+        }
+    }
+
+    /// Opens a turn if the program is about to read its message.
+    pub fn note_delivery(&mut self, step: &StepRecord) {
+        let id = step.agent;
+        if step.message().is_some() && self.turn_receive(id) == Some(&step.name) {
+            let turn = OpenTurn {
+                started: self.now,
+                usage: self.agent(id).usage,
+                skipped: false,
+            };
+            self.update_turns(id, |turns| _ = turns.open.get_or_insert(turn));
+        }
+    }
+
+    /// Closes the turn whose `receive` a stash has dropped.
+    pub fn note_stash(&mut self, id: AgentId) {
+        if self
+            .turn_receive(id)
+            .is_some_and(|name| self.step(id, name).is_none())
+        {
+            self.update_turns(id, |turns| (turns.receive, turns.open) = (None, None));
+        }
+    }
+
+    /// Answers the open turn's call and records the turn. The stash then drops its steps.
+    pub fn end_turn(
+        &mut self,
+        id: AgentId,
+        stash: &NewStash,
+        outcome: &Outcome<Payload>,
+    ) -> Result<()> {
+        let (agent, prefix) = (self.agent(id), fiber_prefix(&stash.fiber));
+        let name = self.turn_receive(id).filter(|it| it.starts_with(&prefix));
+        let receive = name.and_then(|name| self.step(id, name));
+        let (Some(open), Some(receive)) = (agent.open_turn(), receive) else {
+            let message = format!(
+                "fiber {:?} has no turn in progress; begin one with a `receive` step that has `turn`",
+                stash.fiber
+            );
+            return reject(Reason::WrongState, message);
+        };
+        let Some(message) = receive.message().cloned() else {
+            return reject(Reason::WrongState, "the turn's message was given back");
+        };
+        let (version, usage) = (
+            agent.membership.as_ref().map(|member| member.version),
+            agent.usage.minus(open.usage),
+        );
+        let all = with_prefix(&self.table.steps, id, &prefix);
+        let mut steps = Vec::from_iter(
+            all.filter_map(|step| self.step(id, &step.name))
+                .filter(|step| step.sequence > receive.sequence),
+        );
+        steps.sort_by_key(|step| step.sequence);
+        let shown = steps.split_off(steps.len().saturating_sub(TURN_STEPS_KEPT));
+        if let Some(call) = message.call {
+            self.reply(id, call, outcome);
+        }
+        let record = TurnRecord {
+            message,
+            number: stash.number,
+            sequence: self.next_sequence(id),
+            outcome: bounded(outcome).and(outcome.clone()),
+            started: open.started,
+            finished: self.now,
+            version,
+            usage,
+            step_count: (steps.len() + shown.len()) as u32,
+            steps: shown.into_iter().map(Arc::new).collect(),
+        };
+        self.ended_turn = (!open.skipped).then_some((id, record.outcome.is_ok()));
+        self.update_turns(id, |turns| {
+            (turns.receive, turns.open) = (None, None);
+            (turns.last, turns.last_finished) = (record.number, record.finished);
+            turns.state_bytes =
+                stash.changes.iter().map(Payload::size).sum::<u64>() + stash.state.size();
+        });
+        self.put(Record::Turn(Arc::new(record)));
+        Ok(())
+    }
+
+    /// Replaces the process, and marks the turn to fail then. Its steps may be archived until that time.
+    pub fn skip_turn(&mut self, id: AgentId) -> Result<()> {
+        let agent = self.agent(id);
+        let Some(open) = agent.open_turn() else {
+            let message = format!("agent {} has no turn in progress", agent.name);
+            return reject(Reason::WrongState, message);
+        };
+        let skipped = true;
+        self.update_turns(id, |turns| turns.open = Some(OpenTurn { skipped, ..open }));
+        self.update_run(id, |run| run.replace = true);
+        let prefix = fiber_prefix(&self.turn_fiber(id));
+        for mut step in self.open_steps(id) {
+            if step.name.starts_with(&prefix) && step.blocked.take().is_some() {
+                self.abandon_step(step);
+            }
+        }
+        self.unpark(id);
+        Ok(())
+    }
+
+    fn turn_fiber(&self, id: AgentId) -> Text {
+        let name = self.turn_receive(id).and_then(|name| name.rsplit_once('/'));
+        name.map_or("", |(fiber, _)| fiber).into()
+    }
+
+    /// Whether the step belongs to a turn that an operator has skipped, and so needs no decision.
+    pub fn is_in_skipped_turn(&self, step: &StepRecord) -> bool {
+        let turn = self.agent(step.agent).open_turn();
+        turn.is_some_and(|turn| turn.skipped)
+            && step
+                .name
+                .starts_with(&fiber_prefix(&self.turn_fiber(step.agent)))
+    }
+
+    fn abandon_step(&mut self, mut step: StepRecord) {
+        if !step.state.is_finished() {
+            self.end_early(&mut step, skipped_error());
+        }
+        step.undelivered = false;
+        self.put_step(step);
+    }
+
+    /// Fails a skipped turn with the state that it began with. The journal must be in memory.
+    pub fn end_skipped_turn(&mut self, id: AgentId) {
+        let Some(open) = self.agent(id).open_turn().filter(|turn| turn.skipped) else {
+            return;
+        };
+        let (table, fiber) = (self.table, self.turn_fiber(id));
+        let old = table.stashes.get(&(id, fiber.clone()));
+        let number = old.map_or(0, |stash| stash.number);
+        for step in with_prefix(&table.steps, id, &fiber_prefix(&fiber)) {
+            // Actions that earlier turns started continue.
+            if step.started >= open.started {
+                self.abandon_step(StepRecord::clone(step));
+            }
+        }
+        let stash = NewStash {
+            fiber,
+            number: number + 1,
+            state: old.map_or_else(|| Payload::of("{}"), |stash| stash.state.clone()),
+            changes: old.map(|stash| stash.changes.clone()).unwrap_or_default(),
+            request: 0,
+            keep: Vec::new(),
+            turn: Some(Err(skipped_error())),
+            directory: None,
+        };
+        if self.stash(id, &stash).is_err() {
+            self.update_turns(id, |turns| turns.open = None);
+        }
+    }
+
+    /// Applies the upgrades of the touched agents whose turn no longer holds them back.
+    pub fn apply_pending_upgrades(&mut self) {
+        let due = self.agents.values().filter(|agent| !agent.defers_upgrade());
+        let due = due.filter_map(|agent| Some((agent.id, agent.pending_upgrade()?.clone())));
+        for (id, upgrade) in Vec::from_iter(due) {
+            self.update_turns(id, |turns| turns.upgrade = None);
+            if self.agent(id).can_continue() {
+                self.replace_program(id, &upgrade);
+            }
+        }
+    }
+
+    /// Replaces turns in memory with the archive that holds them.
+    pub fn archive_turns(&mut self, archive: &Arc<TurnArchive>) -> Result<()> {
+        let (table, id) = (self.table, self.known(archive.agent)?);
+        for turn in table.turns(id).take_while(|it| it.number <= archive.last) {
+            self.remove(RecordKey::Turn(id, turn.number));
+        }
+        let all = table.turn_archives(id);
+        for old in all.take_while(|old| old.last + TURNS_KEPT <= archive.last) {
+            self.remove(RecordKey::TurnArchive(id, old.first));
+        }
+        self.put(Record::TurnArchive(archive.clone()));
+        Ok(())
+    }
+}
+
+pub(super) fn skipped_error() -> StepError {
+    StepError::new(Reason::StepFailed, "an operator skipped the turn")
+}

@@ -1,0 +1,57 @@
+//! Decides who masks a run's secrets. Servers that can encrypt them get values unchanged, so that
+//! the program can read them back.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use prism_api::agent::{AgentCall, Json, SecretMask, turns_unsupported};
+use prism_protocol::{HostCall, HostReply, RedactedBytes};
+use prism_types::Rejection;
+
+use crate::run::HostedRun;
+
+impl HostedRun {
+    /// The run's secrets, and the earlier ones that its program has read back.
+    pub fn mask(&self) -> Arc<SecretMask> {
+        self.mask.lock().clone()
+    }
+
+    async fn supports_turns(&self) -> Result<bool, Rejection> {
+        if !self.turns_supported.load(Ordering::Relaxed) {
+            self.status().await?;
+        }
+        Ok(self.turns_supported.load(Ordering::Relaxed))
+    }
+
+    /// Adapts a call to servers with an older data format. Returns a result that this has masked.
+    pub async fn adapt_to_servers(&self, call: &mut AgentCall) -> Result<Option<Json>, Rejection> {
+        let mask = self.mask();
+        let is_affected = call.uses_turns() || (call.records_values() && !mask.is_empty());
+        match is_affected && !self.supports_turns().await? {
+            true if call.uses_turns() => Err(turns_unsupported()),
+            true => Ok(mask.values(call)),
+            false => Ok(None),
+        }
+    }
+
+    /// The secrets that the leader must look for.
+    pub fn secrets_for(&self, call: &HostCall) -> Vec<RedactedBytes> {
+        match call {
+            HostCall::Program(call) if call.records_values() => {
+                let patterns = self.mask().patterns().into_iter();
+                Vec::from_iter(patterns.map(|it| RedactedBytes(it.into())))
+            }
+            _ => Vec::new(),
+        }
+    }
+
+    /// Masks the secrets in a reply from now on.
+    pub fn learn_secrets(&self, reply: HostReply) -> HostReply {
+        let HostReply::Unmasked(reply, secrets) = reply else {
+            return reply;
+        };
+        let mut mask = self.mask.lock();
+        *mask = Arc::new(mask.with(secrets.iter().map(|it| it.0.to_vec())));
+        HostReply::Program(reply)
+    }
+}

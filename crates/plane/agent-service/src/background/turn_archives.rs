@@ -1,0 +1,83 @@
+//! Moves finished turns out of memory.
+
+use std::sync::Arc;
+
+use prism_agents::{AgentCommand, TurnArchive};
+use prism_api::agent::{Json, TurnView};
+use prism_state::State;
+use prism_types::{AgentId, Millis, Reason};
+
+use crate::service::{find, internal};
+use crate::{AgentService, Result};
+
+/// Turns in one archive.
+const TURNS_MAX: usize = 128;
+/// Bytes of JSON after which an archive takes no further turn.
+const BYTES_MAX: usize = 4 << 20;
+/// A smaller archive is rewritten with the next turns, so that a slow conversation has few.
+const EXTEND_BYTES_MAX: u64 = 256 << 10;
+/// An archive expires with its last turn, so this is how much longer its first is kept.
+const EXTEND_AGE_MAX: Millis = Millis::DAY;
+const COMPRESSION_LEVEL: i32 = 3;
+
+pub(super) async fn archive(service: &AgentService, id: AgentId) -> Result<()> {
+    let read = |s: &State| -> Result<_> {
+        Ok((
+            find(s, id)?.namespace.clone(),
+            Vec::from_iter(s.agents().turns(id).take(TURNS_MAX).cloned()),
+            s.agents().turn_archives(id).last().cloned(),
+        ))
+    };
+    let (namespace, turns, last) = service.control.read(read).await?;
+    let has_room = |last: &Arc<TurnArchive>| {
+        last.last - last.first + (turns.len() as u64) < TURNS_MAX as u64
+            && last.blob.size <= EXTEND_BYTES_MAX
+            && service.control.now().since(last.since) <= EXTEND_AGE_MAX
+    };
+    let mut views = match last.filter(has_room) {
+        Some(last) => match service.read_turns(&namespace, &last).await {
+            Err(error) if error.reason == Reason::Lost && !error.retryable => Vec::new(),
+            read => read?,
+        },
+        None => Vec::new(),
+    };
+    let mut bytes = 0;
+    for turn in &turns {
+        let view = service.payloads(&namespace).turn_view(turn, false).await?;
+        bytes += Json::of(&view).as_str().len();
+        views.push(view);
+        if bytes > BYTES_MAX {
+            break;
+        }
+    }
+    let (Some(first), Some(last)) = (views.first(), views.last()) else {
+        return Ok(());
+    };
+    let text = Json::of(&views).into_string();
+    let compress = move || zstd::bulk::compress(text.as_bytes(), COMPRESSION_LEVEL);
+    let content = prism_spawn::blocking(compress)
+        .await
+        .map_err(internal)?
+        .map_err(internal)?;
+    let message_id = |view: &TurnView| view.message.parse().ok();
+    let archive = TurnArchive {
+        agent: id,
+        first: first.number,
+        last: last.number,
+        last_message: views
+            .iter()
+            .filter_map(message_id)
+            .max()
+            .unwrap_or_default(),
+        last_sequence: last.sequence,
+        since: first.finished,
+        until: last.finished,
+        blob: service
+            .control
+            .blobs()
+            .put(&namespace, content.into())
+            .await?,
+    };
+    let command = AgentCommand::ArchiveTurns(Arc::new(archive));
+    service.propose(command).await.map(drop)
+}

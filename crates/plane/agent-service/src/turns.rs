@@ -1,0 +1,157 @@
+//! Reads finished turns from memory and from their archives, which hold compressed views.
+
+use std::sync::Arc;
+
+use prism_agents::{TurnArchive, TurnRecord};
+use prism_api::agent::{Json, TurnState, TurnView};
+use prism_state::State;
+use prism_types::{AgentId, Name, Reason, Rejection};
+
+use crate::service::{find, internal};
+use crate::{AgentService, PayloadStore, Result, views};
+
+/// The largest message and result that lists and archives hold.
+const VALUE_BYTES_MAX: u64 = 64 << 10;
+/// Likewise for the result of a step.
+const STEP_BYTES_MAX: u64 = 16 << 10;
+
+/// Selects some of an agent's finished turns.
+#[derive(Clone, Copy, Debug)]
+pub enum TurnSelector {
+    /// The turns with a lower number.
+    Before(u64),
+    /// The turn with this number.
+    Number(u64),
+    /// The turn of this message.
+    Message(u64),
+    /// The turns with a higher sequence number.
+    Since(u64),
+}
+
+impl TurnSelector {
+    fn matches(self, number: u64, message: u64, sequence: u64) -> bool {
+        match self {
+            Self::Before(end) => number < end,
+            Self::Number(only) => number == only,
+            Self::Message(only) => message == only,
+            Self::Since(start) => sequence > start,
+        }
+    }
+
+    fn may_be_in(self, archive: &TurnArchive) -> bool {
+        match self {
+            Self::Before(end) => archive.first < end,
+            Self::Number(only) => (archive.first..=archive.last).contains(&only),
+            Self::Message(only) => archive.last_message >= only,
+            Self::Since(start) => archive.last_sequence > start,
+        }
+    }
+}
+
+impl AgentService {
+    /// The newest `limit` of the selected turns, newest first.
+    pub async fn turns(
+        &self,
+        id: AgentId,
+        selector: TurnSelector,
+        limit: usize,
+    ) -> Result<Vec<TurnView>> {
+        let read = |s: &State| -> Result<_> {
+            let turns = s.agents().turns(id);
+            let turns = turns.filter(|it| selector.matches(it.number, it.message.id, it.sequence));
+            let archives = s.agents().turn_archives(id);
+            Ok((
+                find(s, id)?.namespace.clone(),
+                Vec::from_iter(turns.cloned()),
+                Vec::from_iter(archives.filter(|it| selector.may_be_in(it)).cloned()),
+            ))
+        };
+        let (namespace, recent, mut archives) = self.control.read(read).await?;
+        let is_single = matches!(selector, TurnSelector::Number(_) | TurnSelector::Message(_));
+        let limit = if is_single { 1 } else { limit };
+        let mut found = Vec::new();
+        for turn in recent.iter().rev().take(limit) {
+            found.push(self.payloads(&namespace).turn_view(turn, is_single).await?);
+        }
+        if is_single {
+            archives.reverse(); // The oldest candidate usually has the message.
+        }
+        while found.len() < limit
+            && let Some(archive) = archives.pop()
+        {
+            let turns = self
+                .read_turns(&namespace, &archive)
+                .await?
+                .into_iter()
+                .rev();
+            found.extend(turns.filter(|it| {
+                let message = it.message.parse().unwrap_or_default();
+                selector.matches(it.number, message, it.sequence)
+            }));
+        }
+        found.truncate(limit);
+        Ok(found)
+    }
+
+    pub(crate) async fn read_turns(
+        &self,
+        namespace: &Name,
+        archive: &Arc<TurnArchive>,
+    ) -> Result<Vec<TurnView>> {
+        let bytes = self.control.blobs().get(namespace, archive.blob).await?;
+        let decode = move || {
+            let text = zstd::decode_all(&bytes[..]).ok()?;
+            serde_json::from_slice(&text).ok()
+        };
+        let turns = prism_spawn::blocking(decode).await.map_err(internal)?;
+        turns.ok_or_else(|| Rejection::new(Reason::Lost, "an archive of turns is damaged"))
+    }
+}
+
+impl PayloadStore<'_> {
+    /// With `is_whole`, the view has a message and a result of any size.
+    pub(crate) async fn turn_view(self, turn: &TurnRecord, is_whole: bool) -> Result<TurnView> {
+        let [body, result] = [Some(&turn.message.body), turn.outcome.as_ref().ok()]
+            .map(|payload| payload.filter(|it| is_whole || it.size() <= VALUE_BYTES_MAX));
+        let mut steps = Vec::new();
+        for step in &turn.steps {
+            let result = step.result.as_ref();
+            let result = match result
+                .filter(|it| it.payload().is_none_or(|it| it.size() <= STEP_BYTES_MAX))
+            {
+                Some(result) => or_lost(self.load_result(result).await.map(Some))?,
+                None => None,
+            };
+            steps.push(views::step(step, result));
+        }
+        Ok(TurnView {
+            number: turn.number,
+            state: match turn.outcome {
+                Ok(_) => TurnState::Completed,
+                Err(_) => TurnState::Failed,
+            },
+            message: turn.message.id.to_string(),
+            from: turn.message.from.as_ref().map(ToString::to_string),
+            subject: turn.message.subject.as_deref().map(str::to_owned),
+            body: or_lost(self.load_optional(body).await)?,
+            result: or_lost(self.load_optional(result).await)?,
+            error: turn.outcome.as_ref().err().map(views::error),
+            started: turn.started,
+            finished: turn.finished,
+            sequence: turn.sequence,
+            version: turn.version,
+            tokens: turn.usage.tokens,
+            cost: views::units(turn.usage.cost),
+            step_count: turn.step_count,
+            steps,
+        })
+    }
+}
+
+/// One lost value must not hide an agent's other turns, or keep them in memory.
+fn or_lost(loaded: Result<Option<Json>>) -> Result<Option<Json>> {
+    match loaded {
+        Err(error) if error.reason == Reason::Lost && !error.retryable => Ok(None),
+        other => other,
+    }
+}

@@ -5,6 +5,7 @@
 #![forbid(unsafe_code)]
 
 mod agent_step;
+mod agent_turn;
 mod beside_parallel;
 mod beside_xargs;
 mod burst;
@@ -82,6 +83,11 @@ const BENCHES: &[Bench] = &[
         name: "agent-step",
         about: "latency and throughput of durable steps, compared with Restate; wake time and memory of sleeping agents",
         run: agent_step::run,
+    },
+    Bench {
+        name: "agent-turn",
+        about: "cold wake and warm turn of a chat after 5 and 5,000 turns; its storage compared with its text",
+        run: agent_turn::run,
     },
     Bench {
         name: "agent-wake",

@@ -92,6 +92,14 @@ fn agent_step() {
 }
 
 #[test]
+fn agent_turn() {
+    let metrics = &check("agent-turn", &["long_turns"], &[])["metrics"];
+    for part in ["cold_wake", "warm_turn", "storage"] {
+        assert!(metrics[part]["ratio"].is_number(), "{metrics}");
+    }
+}
+
+#[test]
 fn pools() {
     check("pools", &["request_p50_ms", "idle_cpu_percent"], &[]);
 }

@@ -42,6 +42,7 @@ usage: cargo xtask COMMAND
   docs                              regenerate the reference pages in docs/reference
   fix                               format everything
   bench NAME [--json]               run one bench; it prints one JSON object
+  bench NAME --record               run one bench that has tables of its own, and write their figures
   bench --list                      name the benches
   bench --all                       run the benches for hours, and write the figures of performance.md and the README
         --resume                    reuse complete saved results from the same source tree

@@ -8,7 +8,7 @@
 
 mod http;
 mod memory;
-mod prism;
+pub mod prism;
 mod restate;
 mod samples;
 mod wake;

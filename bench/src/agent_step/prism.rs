@@ -1,5 +1,6 @@
 //! Runs sandboxed agents on a `prismd` process, through the HTTP API.
 
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -39,8 +40,12 @@ impl AgentNode {
         })
     }
 
+    pub fn data_dir(&self) -> PathBuf {
+        self.shell.home().join("data")
+    }
+
     pub fn processes(&self) -> ProcessGroups {
-        let sandboxes = procs::of_node(&self.shell.home().join("data"));
+        let sandboxes = procs::of_node(&self.data_dir());
         vec![("server", vec![self.pid]), ("programs", sandboxes)]
     }
 

@@ -20,10 +20,15 @@ use options::{AllOptions, RunMode};
 use runner::BenchRunner;
 use saved::ResultStore;
 
-/// Passes the arguments to `prism-bench`, unless they include `--all`.
+/// Passes the arguments to `prism-bench`, unless they include `--all` or `--record`.
 pub fn main(repo: &Repo, args: &[String]) -> Result<ExitCode> {
     if args.iter().any(|arg| arg == "--all") {
         return run_all(repo, AllOptions::parse(args)?);
+    }
+    if let [name, flag] = args
+        && flag == "--record"
+    {
+        return record(repo, name);
     }
     let mut command = BenchRunner::build(repo)?.command();
     // `--all` skips these slow builds, because the published tables do not compare releases.
@@ -34,6 +39,20 @@ pub fn main(repo: &Repo, args: &[String]) -> Result<ExitCode> {
         }
     }
     crate::run_foreground(command.args(args))
+}
+
+/// Runs one benchmark and writes its blocks, which must have no figures from another run.
+fn record(repo: &Repo, name: &str) -> Result<ExitCode> {
+    pages::check_markers(repo)?;
+    let blocks = pages::own_blocks(name)?;
+    let store = ResultStore::open(repo, false)?;
+    measure(repo, &store, &[name])?;
+    let results = store.load_run(&[name])?;
+    for (path, lines) in blocks {
+        let page = pages::update(&repo.read(path)?, &lines, &results)?;
+        write_files(repo, vec![(path.to_owned(), page)])?;
+    }
+    Ok(ExitCode::SUCCESS)
 }
 
 /// Writes either every page and plot or none, so that they never mix two runs.

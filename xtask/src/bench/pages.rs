@@ -35,7 +35,7 @@ const PAGES: &[(&str, &[&str])] = &[
 ];
 
 /// A benchmark's name, empty before the first `@NAME`, and a line that reads it.
-type TemplateLine = (&'static str, &'static str);
+pub type TemplateLine = (&'static str, &'static str);
 
 fn lines(templates: &[&'static str]) -> Vec<TemplateLine> {
     let (mut bench, mut found) = ("", Vec::new());
@@ -60,6 +60,32 @@ pub fn render(results: &BenchResults) -> Result<Vec<(&'static str, String)>> {
         pages.push((path, render_lines(&lines(templates), results)?));
     }
     Ok(pages)
+}
+
+/// Returns each page's blocks that read the benchmark `name`. Fails if one also reads another.
+pub fn own_blocks(name: &str) -> Result<Vec<(&'static str, Vec<TemplateLine>)>> {
+    let mut found = Vec::new();
+    for &(path, templates) in PAGES {
+        let all = lines(templates);
+        for block in all.split_inclusive(|line| line.1 == END) {
+            let figures = block.iter().filter(|line| line.1.contains("{{"));
+            let benches: BTreeSet<&str> = figures.map(|line| line.0).collect();
+            if benches.contains(name) {
+                ensure!(
+                    benches.len() == 1,
+                    "{name} shares a table in {path} with other benchmarks; record it with --all"
+                );
+                found.push((path, block.to_vec()));
+            }
+        }
+    }
+    ensure!(!found.is_empty(), "no table reads a benchmark named {name}");
+    Ok(found)
+}
+
+/// Renders some of a page's blocks into it, and leaves the others.
+pub fn update(page: &str, lines: &[TemplateLine], results: &BenchResults) -> Result<String> {
+    replace_some(page, &render_lines(lines, results)?)
 }
 
 /// Fails unless a result has every figure that the pages take from it.
@@ -126,6 +152,16 @@ fn machine(results: &BenchResults) -> Result<String> {
 
 /// Replaces each marked block of `page` with the block of the same name in `blocks`.
 pub fn replace_blocks(page: &str, blocks: &str) -> Result<String> {
+    let page = replace_some(page, blocks)?;
+    let (found, known) = (page.matches(START).count(), blocks.matches(START).count());
+    ensure!(
+        found == known,
+        "the page has {found} blocks, but its templates have {known}"
+    );
+    Ok(page)
+}
+
+fn replace_some(page: &str, blocks: &str) -> Result<String> {
     let mut page = page.to_owned();
     for part in blocks.split_inclusive(END) {
         let Some(at) = part.find(START) else {
@@ -142,11 +178,6 @@ pub fn replace_blocks(page: &str, blocks: &str) -> Result<String> {
             .with_context(|| format!("{marker} is not closed by {END}"))?;
         page.replace_range(start..start + length + END.len(), block);
     }
-    let (found, known) = (page.matches(START).count(), blocks.matches(START).count());
-    ensure!(
-        found == known,
-        "the page has {found} blocks, but its templates have {known}"
-    );
     Ok(page)
 }
 
@@ -206,6 +237,12 @@ mod tests {
         ] {
             assert!(replace_blocks(&page, &blocks).is_err(), "{page}");
         }
+    }
+
+    #[test]
+    fn only_a_benchmark_with_its_own_blocks_is_recorded_alone() {
+        assert_eq!(own_blocks("agent-turn").unwrap().len(), 1);
+        assert!(own_blocks("task-throughput").is_err() && own_blocks("typo").is_err());
     }
 
     #[test]

@@ -11,6 +11,7 @@ pub const BENCHES: &[&str] = &[
     "python-upload",
     "microvm-start",
     "agent-step",
+    "agent-turn",
     "workload-start",
     "image-start",
     "e2b-start",

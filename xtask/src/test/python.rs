@@ -99,7 +99,7 @@ fn lints(session: &Session<'_>) -> Result<Outcome> {
         false => (
             &["python_linters"],
             "--ignore-missing-imports".to_owned(),
-            "--exclude=langgraph|pydantic_ai".to_owned(),
+            "--exclude=langgraph|pydantic_ai|openai_agents".to_owned(),
         ),
     };
     let everywhere = "check --isolated --no-cache --select=E4,E7,E9,F --extend-exclude=target,crates/engine/sandbox/tests/probes";

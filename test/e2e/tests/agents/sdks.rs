@@ -68,3 +68,10 @@ fn typescript_commands_jobs_and_timers_survive_idle_stops() {
 fn an_external_typescript_agent_is_fenced_by_its_successor() {
     run("external");
 }
+
+#[test]
+#[long]
+#[needs(root, frameworks, typescript, older_frameworks)]
+fn the_adapters_support_older_framework_versions() {
+    run("$repo/test/adapters/versions.sh test /opt/prism-test/older-frameworks");
+}

@@ -144,6 +144,7 @@ pub const TOOLS: &[Tool] = &[
     Tool::for_long_tier("macos_toolchain", "/opt/prism-test/macos/bin/cargo /opt/prism-test/zig/bin/cargo-zigbuild"),
     Tool::for_long_tier("minio", "/opt/prism-test/servers/bin/minio"),
     Tool::for_long_tier("npm", "npm").includes(&["node"]),
+    Tool::for_long_tier("older_frameworks", "/opt/prism-test/older-frameworks"),
     Tool::for_long_tier("pebble_ari", "/opt/prism-test/pebble/usr/bin/pebble"),
     Tool::for_long_tier("podman", "/opt/prism-test/servers/bin/podman").also("dpkg dpkg-query"),
     Tool::for_long_tier("scikit_learn", "/opt/prism-test/venv/bin/python"),

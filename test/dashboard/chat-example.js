@@ -50,13 +50,13 @@ try {
   assert.doesNotMatch((await lines()).at(-1), /tea\.$/, "the reply ended before the kill");
   await lastLine(/^My prompt.*tea\.$/);
 
-  // A new version arrives in the middle of a turn, which keeps its prompt.
+  // A new version arrives in the middle of a turn, and waits for its end.
   await say("order milk");
   await page.getByText("Order milk?").waitFor();
   shell("sed -i 's/Be brief/Be kind/' chat.yaml; prismctl agent deploy chat.yaml");
-  await until("the upgrade", () => shell("prismctl agent ls -o json").match(/"version": ?2/));
   await press("Approve");
   await lastLine(/^My prompt.*milk\.$/);
+  await until("the upgrade", () => shell("prismctl agent ls -o json").match(/"version": ?2/));
   await say("hello");
   await lastLine(/was: hello$/);
 

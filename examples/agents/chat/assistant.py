@@ -32,7 +32,7 @@ async def note(text: str) -> Message:
     return await show("note", text)
 
 
-@prism.step(on_crash="retry", max_attempts=5, on_exhausted="raise")
+@prism.step(on_crash="retry", max_attempts=5)
 async def answer(prompt: str, messages: list[Message]) -> Message:
     sent = [{k: v for k, v in old.items() if k != "id"} for old in messages if old["role"] != "note"]
     reply = await complete([{"role": "system", "content": prompt}, *sent], TOOLS, prism.stream.aio)
@@ -55,7 +55,10 @@ async def use_tool(call: Any) -> Message:
         result = await note("The order names no item.")
     else:
         approved = await prism.approval.aio(f"Order {item}?", timeout="1d")
-        result = await (order(item) if approved else note("The order was not approved."))
+        try:
+            result = await (order(item) if approved else note("The order was not approved."))
+        except prism.StepFailed:
+            result = await note("The shop did not confirm the order.")
     return {**result, "role": "tool", "tool_call_id": call["id"]}
 
 
@@ -65,8 +68,8 @@ async def wait_for_stop(turn_id: str) -> None:
         pass
 
 
-async def answer_unless_stopped(prompt: str, messages: list[Message], turn_id: str) -> Message:
-    work = asyncio.ensure_future(answer(prompt, messages))
+async def answer_unless_stopped(messages: list[Message], turn_id: str) -> Message:
+    work = asyncio.ensure_future(answer(os.environ["PROMPT"], messages))
     stop = asyncio.ensure_future(wait_for_stop(turn_id))
     await asyncio.wait([work, stop], return_when=asyncio.FIRST_COMPLETED)
     work.cancel()
@@ -81,38 +84,30 @@ async def answer_unless_stopped(prompt: str, messages: list[Message], turn_id: s
         return await note("The model is unavailable.")
 
 
-async def take_turn(turns: list[list[Message]], text: str) -> None:
-    # A new version changes the prompt from the next turn on.
-    prompt = await prism.pin.aio("prompt", os.environ["PROMPT"])
-    turn = [await hear(text)]
-    turns.append(turn)
-    for _ in range(REPLIES_PER_TURN):
-        messages = [message for each in turns for message in each]
-        # Each reply waits for "stop" in a new task, and such identical calls need their own fibers.
-        with prism.fiber("reply"):
-            reply = await answer_unless_stopped(prompt, messages, turn[0]["id"])
-        turn.append(reply)
-        if "tool_calls" not in reply:
-            return
-        for call in reply["tool_calls"]:
-            turn.append(await use_tool(call))
-
-
-@prism.agent
-async def chat() -> None:
+class Chat(prism.Actor):
     turns: list[list[Message]] = []
-    async with prism.fiber("chat", turns, hint=list[list[Message]]) as saved:
-        turns = list(saved.state)
 
-        @prism.query
-        def history() -> list[Message]:
-            return [{key: old[key] for key in ("id", "role", "content")} for turn in turns for old in turn]
+    @prism.on_message
+    async def say(self, text: str) -> None:
+        turn = [await hear(text[:4000])]
+        self.turns.append(turn)
+        for _ in range(REPLIES_PER_TURN):
+            messages = [message for each in self.turns for message in each]
+            reply = await answer_unless_stopped(messages, turn[0]["id"])
+            turn.append(reply)
+            if "tool_calls" not in reply:
+                break
+            for call in reply["tool_calls"]:
+                turn.append(await use_tool(call))
+        del self.turns[:-TURNS_KEPT]
 
-        while True:
-            body = (await prism.receive.aio("say")).body
-            await take_turn(turns, str(body)[:4000].encode(errors="replace").decode())
-            del turns[:-TURNS_KEPT]
-            await saved.stash.aio(turns)
+    @prism.method
+    def stop(self, turn_id: str = "") -> None:
+        """Ignore a click that arrives when its turn has ended."""
+
+    @prism.method(read_only=True)
+    def history(self) -> list[Message]:
+        return [{key: old[key] for key in ("id", "role", "content")} for turn in self.turns for old in turn]
 
 
-chat.run()
+Chat.serve()

@@ -1,7 +1,8 @@
 """Stops generated programs at every point. Usage: driver.py FIRST_SEED SEEDS STOPS_PER_AGENT
 
 The points of a program depend on its races, so they are found while it runs. New agents run the
-program until one passes no point that still lacks a stop.
+program until one passes no point that still lacks a stop. Each seed also generates an actor, whose one
+agent is stopped at random points.
 """
 
 import asyncio
@@ -11,9 +12,11 @@ from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
+from pprint import pformat
 
 from generate import generate
 from trial import Starved, Trial
+from turn_trial import TurnTrial
 from wire import api
 
 FIRST_SEED, SEEDS, STOPS_PER_AGENT = map(int, sys.argv[1:])
@@ -45,14 +48,14 @@ class StopPlan:
         return True
 
 
-async def describe(seed, trial):
+async def describe(seed, program, trial):
     steps = [f"{step['name']} {step['state']} {step.get('sequence')}" for step in await trial.journal()]
     output = ""
     with suppress(RuntimeError):
         output = await api("GET", f"{trial.name}/logs?stream=stderr&tail_bytes=2000")
     summary = f"seed {seed} failed: {trial.failure!r}\nStopped at: {trial.stops}"
     repeat = f"Repeat with PRISM_AGENT_REPLAY='{seed} 1 {STOPS_PER_AGENT}'"
-    sections = [generate(seed), "History:", *trial.history, "Journal:", *steps, "Output:", output]
+    sections = [program, "History:", *trial.history, "Journal:", *steps, "Output:", output]
     return "\n".join([f"== seed {seed}", *sections, summary, repeat])
 
 
@@ -60,6 +63,17 @@ async def check(seed):
     Path(f"outside/seed_{seed}.py").write_text(generate(seed))
     covered, numbers = set(), iter(range(AGENTS_MAX))
     await asyncio.gather(*(run_agents(seed, numbers, covered) for _ in range(AGENTS_PER_SEED)))
+    await check_turns(seed)
+
+
+async def check_turns(seed):
+    trial = TurnTrial(seed)
+    await trial.run()
+    totals.update(actors=1, stops=len(trial.stops))
+    if trial.failure:
+        totals.update(failures=1)
+        print(await describe(seed, pformat(trial.plan), trial), file=sys.stderr, flush=True)
+    await api("POST", f"{trial.name}/cancel", {})
 
 
 async def run_agents(seed, numbers, covered):
@@ -75,7 +89,7 @@ async def run_agents(seed, numbers, covered):
         totals.update(agents=1, stops=len(trial.stops), idle_stops=trial.idle_stops)
         if trial.failure:
             totals.update(failures=1)
-            print(await describe(seed, trial), file=sys.stderr, flush=True)
+            print(await describe(seed, generate(seed), trial), file=sys.stderr, flush=True)
         await api("DELETE", name)
         if trial.failure or plan.missed <= covered | common_covered:
             return

@@ -135,6 +135,20 @@ def read_file(name):
         return file.read()
 
 
+def write_effect(node):
+    value = report("effect", node=node, seen={}, effect_key=prism.current_step().effect_key)
+    with open(f"{DIRECTORY}/{node}", "w") as file:
+        file.write(value)
+    report("written", node=node)
+
+
+def connect():
+    """Sends the program's calls through the test's proxy."""
+    files = {name: read_file(name) for name in os.listdir(DIRECTORY)}
+    report("started", socket=os.environ["PRISM_AGENT_SOCKET"], files=files)
+    os.environ["PRISM_AGENT_SOCKET"] = PROXY
+
+
 def run(root):
     @prism.agent
     async def main():
@@ -142,7 +156,5 @@ def run(root):
         await prism.receive.options(name="end").aio("end")
         report("ended", seen=seen)
 
-    files = {name: read_file(name) for name in os.listdir(DIRECTORY)}
-    report("started", socket=os.environ["PRISM_AGENT_SOCKET"], files=files)
-    os.environ["PRISM_AGENT_SOCKET"] = PROXY
+    connect()
     main.run()

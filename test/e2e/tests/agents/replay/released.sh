@@ -1,6 +1,6 @@
 # Each program runs twice on the release in ./released, until it waits for the message `continue`.
 # NAME-old then finishes on that release, and NAME after an upgrade. Both must do the same.
-plain=(steps unions fibers lost-receive cancelled-task interrupted edited actors)
+plain=(steps unions fibers lost-receive cancelled-task interrupted edited actors actor-mid-call)
 adapters=(graph assistant)
 all=("${plain[@]}" "${adapters[@]}")
 

@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+from contextlib import suppress
 from dataclasses import dataclass
 from datetime import date
 from decimal import Decimal
@@ -139,6 +140,43 @@ class Counter(prism.Actor):
     @prism.method
     def review(self, choice: Union[Keep, Delete]) -> str:
         return mail(choice.path)
+
+
+class Desk(prism.Actor):
+    served: list[str]
+
+    def __init__(self):
+        self.served = []
+
+    @prism.method
+    def serve_slowly(self, label: str) -> list[str]:
+        self.served.append(mail(f"{label}-begun"))
+        prism.send(AGENT, None, subject="begun")
+        prism.receive("proceed")
+        self.served.append(mail(f"{label}-ended"))
+        return self.served
+
+    @prism.method
+    def refuse(self, label: str) -> None:
+        self.served.append(mail(label))
+        raise ValueError("refused")
+
+
+def actor_mid_call():
+    """The actor is stopped inside a call, with a failed call behind it and another call in its mailbox."""
+    desk = Desk.spawn("desk")
+    with suppress(prism.StepFailed):
+        desk.refuse("kept")
+    first = desk.serve_slowly.start("first")
+    prism.receive("begun")
+    queued = desk.refuse.start("queued")
+    upgrade()
+    prism.send(desk, None, subject="proceed")
+    served = first.result()
+    try:
+        queued.result()
+    except prism.StepFailed as error:
+        return served, error.message
 
 
 def actors():

@@ -87,16 +87,18 @@ class Trial:
         for task in self.tasks:
             task.cancel()
 
-    async def supervise(self):
-        spec = {
+    def spec(self, *arguments):
+        return {
             "agent": self.name,
-            "command": ["/usr/bin/python3", "-S", f"/outside/{self.source}"],
+            "command": ["/usr/bin/python3", "-S", f"/outside/{self.source}", *map(str, arguments)],
             "env": {"PYTHONPYCACHEPREFIX": "/outside/cache"},
             "volumes": [{"name": "shared", "at": "/outside"}],
             "resources": {"memory": "64Mi"},
             "idle_after": "300ms",
         }
-        await api("PUT", self.name, spec)
+
+    async def supervise(self):
+        await api("PUT", self.name, self.spec())
         while not self.failure:
             agent = await api("GET", f"{self.name}?wait=2s")
             state = f"{agent['state']} {agent.get('reason')}: {agent.get('message')}"

@@ -42,6 +42,7 @@ class Handler(BaseHTTPRequestHandler):
             for delta in deltas(request["messages"]):
                 self.wfile.write(f"data: {json.dumps({'choices': [{'delta': delta}]})}\n\n".encode())
                 time.sleep(WORD_SECONDS)
+            self.wfile.write(b'data: {"choices": [{"delta": {}, "finish_reason": "stop"}]}\n\n')
             self.wfile.write(b"data: [DONE]\n\n")
 
 

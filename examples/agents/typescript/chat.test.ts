@@ -7,7 +7,8 @@ import { chat } from "./chat.ts";
 test("a refused question leaves the history, and a crash repeats no request", async (context) => {
   const answer = { choices: [{ delta: { content: "Hello!" }, finish_reason: "stop" }] };
   const responses = [new Response("too long", { status: 400 }), new Response(`data: ${JSON.stringify(answer)}\n\n`)];
-  const provider = createOpenAICompatible({ name: "test", baseURL: "http://127.0.0.1", fetch: async () => responses.shift() ?? assert.fail() });
+  const fetch = async () => responses.shift() ?? assert.fail("one request too many");
+  const provider = createOpenAICompatible({ name: "test", baseURL: "http://127.0.0.1", fetch });
   const runner = new Runner();
   context.after(() => runner.close());
   const ada = runner.start(chat(provider("test")));

@@ -46,7 +46,8 @@ test("a failed turn rejects with its error", async (context) => {
 });
 
 test("a blocked agent is reported at once, and the caller can keep waiting for the same call", async (context) => {
-  const { ada, requests } = await serve(context, { id: "c", state: "WAITING", blocked: BLOCKED }, { id: "c", state: "COMPLETED", result: 5 });
+  const waiting = { id: "c", state: "WAITING", blocked: BLOCKED };
+  const { ada, requests } = await serve(context, waiting, { id: "c", state: "COMPLETED", result: 5 });
   const error = await ada.call("total", null, { idempotencyKey: "mine" }).catch((error: unknown) => error);
   assert.ok(error instanceof AgentBlocked);
   assert.deepEqual([error.state, error.reason], ["PARKED", "unknown_outcome"]);
@@ -91,10 +92,10 @@ test("a bad key or body is refused before any request", async (context) => {
 });
 
 test("a feed resumes after its last whole event", async (context) => {
-  const first = ': alive\n\nid: 1\nevent: text\ndata: {"text":"é","error":null}\n\nid: 2\nevent: newer\ndata: {}\n\nid: 3\nevent: text\ndata: {"te';
+  const whole = ': alive\n\nid: 1\nevent: text\ndata: {"text":"é","error":null}\n\nid: 2\nevent: newer\ndata: {}\n\n';
   const { ada, requests } = await serve(
     context,
-    (response) => response.write(first, () => response.end()),
+    (response) => response.end(`${whole}id: 3\nevent: text\ndata: {"te`),
     (response) => response.write('id: 3\r\nevent: end\r\ndata: {"reason":"finished"}\r\n\r\n'),
   );
   const feed = ada.follow({ lastEventId: "0" });

@@ -16,7 +16,8 @@ function edit(state: object, pick: <T>(items: T[]) => T): void {
   const objects = objectsIn(state);
   const target = pick(objects);
   const other = pick(objects.filter((object) => !objectsIn(object).includes(target) && objectsIn(object).length < 8));
-  const item = pick([1, -0, NaN, "a", null, undefined, 2n, [], [{}], {}, { a: [1] }, new Date(0), new Map(), new Set(), Buffer.of(1), other]);
+  const tagged = [-0, NaN, undefined, 2n, new Date(0), new Map(), new Set(), Buffer.of(1)];
+  const item = pick([1, "a", null, [], [{}], {}, { a: [1] }, other, ...tagged]);
   const [key, removes] = [pick(["a", "b", "3", "1", "$prism", "__proto__"]), pick([true, false, false])];
   if (Array.isArray(target)) target.splice(pick([0, target.length, target.length >> 1]), Number(removes), ...pick([[], [item], [item]]));
   else if (target instanceof Map) void (removes ? target.delete(key) : target.set(key, item));

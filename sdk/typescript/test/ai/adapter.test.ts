@@ -44,14 +44,16 @@ test("a stream that stalls is retried after the library's chunk timeout", async 
 test("a text stream throws a refusal, and `onError` sees it", async (context) => {
   const { runner, model } = await setUp(context, { status: 400 });
   const errors: unknown[] = [];
-  const main = runner.start(replayed(() => collect(streamText({ model, prompt, onError: ({ error }) => void errors.push(error) }).textStream)));
+  const onError = ({ error }: { error: unknown }) => void errors.push(error);
+  const main = runner.start(replayed(() => collect(streamText({ model, prompt, onError }).textStream)));
   await assert.rejects(main.result(), ({ cause }: Error) => APICallError.isInstance(cause) && cause.statusCode === 400);
   assert.equal(errors.length, 1);
 });
 
 test("an object stream throws a refusal", async (context) => {
   const { runner, model } = await setUp(context, { status: 400 });
-  const main = runner.start(replayed(() => collect(streamObject({ model, prompt, schema: inputSchema, onError() {} }).partialObjectStream)));
+  const stream = () => streamObject({ model, prompt, schema: inputSchema, onError() {} }).partialObjectStream;
+  const main = runner.start(replayed(() => collect(stream())));
   await assert.rejects(main.result(), ({ cause }: Error) => APICallError.isInstance(cause));
 });
 
@@ -80,7 +82,7 @@ test("objects and embeddings are recorded and charged", async (context) => {
 
 test("the journal does not store the prompt with a response", async (context) => {
   const { runner, model } = await setUp(context, { text: "Hi" }, { text: "Hi" });
-  const main = runner.start(replayed(async () => (await generateText({ model, prompt })).text + (await streamText({ model, prompt }).text)));
+  const main = runner.start(replayed(async () => (await generateText({ model, prompt }), streamText({ model, prompt }).text)));
   await main.result();
   assert.ok(!JSON.stringify(main.steps).includes(prompt));
 });
@@ -90,9 +92,10 @@ test("a replay downloads no file again", async (context) => {
   let downloads = 0;
   const experimental_download = async (files: unknown[]) => files.map(() => ({ data: Uint8Array.of(++downloads), mediaType: "image/png" }));
   const messages: ModelMessage[] = [{ role: "user", content: [{ type: "image", image: new URL("http://127.0.0.1/cat.png") }] }];
-  const settings = { model, messages, experimental_download, stopWhen: stepCountIs(2) };
+  const tools = { pay: tool({ inputSchema, execute: () => 1 }) };
+  const settings = { model, messages, tools, experimental_download, stopWhen: stepCountIs(2) };
   runner.crashAt("sleep");
-  const main = runner.start(replayed(async () => (await generateText({ ...settings, tools: { pay: tool({ inputSchema, execute: () => 1 }) } })).text));
+  const main = runner.start(replayed(async () => (await generateText(settings)).text));
   assert.deepEqual([await main.result(), downloads], ["A cat", 1]);
 });
 
@@ -149,7 +152,10 @@ test("a tool step that changes the actor's state fails the turn", async (context
   const chat = runner.start(
     actor("chat", {
       init: () => ({ cart: [] as string[] }),
-      onMessage: ({ cart }) => streamText({ model, prompt, tools: { pay: tool({ inputSchema, execute: ({ item }) => cart.push(item) }) } }).text,
+      onMessage({ cart }) {
+        const pay = tool({ inputSchema, execute: ({ item }) => cart.push(item) });
+        return streamText({ model, prompt, tools: { pay } }).text;
+      },
     }),
   );
   await assert.rejects(chat.call("onMessage"), /withPolicy/);

@@ -2,11 +2,12 @@
 
 # needs: frameworks
 
+import asyncio
 import itertools
 import math
 from typing import Annotated
 
-from graphs import APIStatusError, Model, assistant, caller, say, single
+from graphs import APIStatusError, Model, actor, assistant, caller, say, single
 from langchain_core.messages import SystemMessage, ToolMessage
 from langchain_core.tools import InjectedToolCallId, tool
 from langgraph.graph import START, MessagesState, StateGraph
@@ -61,6 +62,16 @@ class Tools(GraphCase):
         agent.resume(result="checked")
         self.assertEqual((agent.result(), effects), ("checked", ["tea"]))
 
+    def test_a_tool_inside_a_tool_needs_one_decision(self):
+        shop = tool("shop", description="Shop.")(lambda item: pay.invoke(item))
+        agent = self.runner.start(actor(lambda _: say(graph, "hi")))
+        graph = assistant(caller(("shop", {"item": "tea"})), shop)
+        self.runner.crash_at("tool", when="during")
+        agent.send("")
+        agent.resume(result="checked")
+        self.assertEqual((agent.turns[0].result, effects), ("checked", ["tea"]))
+        self.assertEqual(self.labels(agent), ["receive"])
+
     def test_a_node_that_restarts_after_an_outage_replays_its_tools(self):
         outages = [APIStatusError(503)]
 
@@ -78,6 +89,26 @@ class Tools(GraphCase):
         agent = self.ask(assistant(caller(("own", {"text": "a"}), ("waits", {})), own, waits))
         agent.result()
         self.assertCountEqual(self.labels(agent), ["model.request", "effect", "sleep", "model.request"])
+
+    def test_a_timeout_goes_to_the_model(self):
+        @tool
+        async def slow() -> str:
+            """Wait."""
+            await asyncio.sleep(60)
+
+        async def main():
+            return (await invoke.aio(graph, {"messages": ["hi"]}))["messages"][-2].status
+
+        slow.metadata = {"prism": {"timeout": 1}}
+        graph = assistant(caller(("slow", {})), slow)
+        self.assertEqual(self.start(main).result(), "error")
+
+    def test_an_operator_can_supply_the_result_of_a_tool_that_they_failed(self):
+        self.runner.crash_at("tool", when="during")
+        agent = self.ask(assistant(caller(("pay", {"item": "tea"})), pay))
+        agent.resume(fail=True)
+        agent.resume(result="checked")
+        self.assertEqual((agent.result(), effects), ("checked", ["tea"]))
 
     def test_an_unknown_option_is_refused_before_the_call(self):
         odd = pay.model_copy(update={"metadata": {"prism": {"attempts": 2}}})

@@ -2,6 +2,7 @@
 
 # needs: frameworks
 
+import asyncio
 from contextlib import suppress
 
 from graphs import MAIN, APIStatusError, Model, actor, assistant, caller, say, single, texts
@@ -71,6 +72,22 @@ class Turns(Case):
             return chat("shorter")
 
         self.assertEqual(self.runner.start(actor(handle)).call("chat", "too long"), ["shorter", "ok"])
+
+    def test_a_turn_that_times_out_is_undone(self):
+        async def node(state):
+            await asyncio.sleep(60 if state["messages"][-1].content == "slow" else 0)
+
+        graph = single(node)
+
+        class Chat(prism.Actor):
+            @prism.on_message
+            async def chat(self, text):
+                output = await asyncio.wait_for(invoke.aio(graph, {"messages": [text]}), 10)
+                return [message.content for message in output["messages"]]
+
+        agent = self.runner.start(Chat)
+        agent.send("slow")
+        self.assertEqual(agent.call("chat", "quick"), ["quick"])
 
     def test_a_failed_method_keeps_its_changes(self):
         agent = self.runner.start(actor(chat))

@@ -12,7 +12,7 @@ from langgraph.pregel import NodeBuilder
 from langgraph.pregel._loop import PregelLoop
 from langgraph.types import RetryPolicy
 
-from ..errors import PrismError, StepFailed, describe
+from ..errors import PrismError, StepFailed, StepTimeout, describe
 from .provider_errors import is_permanent
 from .tasks import GraphRun
 
@@ -49,6 +49,8 @@ def _report_to_model(error: Exception) -> str:
     if isinstance(error, ToolInvocationError):
         return error.message
     if isinstance(error, StepFailed) and error.type not in (None, "PermanentError", "UsageError"):
+        return error.message
+    if isinstance(error, StepTimeout) and error.step.rpartition("/")[2].startswith("tool:"):
         return error.message
     if isinstance(error, PrismError):
         raise error

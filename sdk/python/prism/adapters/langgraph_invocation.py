@@ -39,6 +39,9 @@ class Invocation:
     options: dict[str, Any]
     stream: bool
 
+    def __post_init__(self) -> None:
+        self._values = self.saver._values(self.database)
+
     async def result(self) -> Any:
         """Return the graph's output or raise its exception."""
         scope, active = self.scope, self.database.outcomes.active
@@ -51,8 +54,8 @@ class Invocation:
                 position = await self._start()
                 while not await self._end(position):
                     pass
-            with self.database.transaction() as database:
-                return self.saver._values(database).loads_typed(self._output())
+            with self.database.transaction():
+                return self._values.loads_typed(self._output())
         finally:
             active.discard(scope.path)
 
@@ -110,7 +113,7 @@ class Invocation:
         with self.database.transaction() as database:
             database.outcomes.allow_retries([*run.failed_requests, *fatal])
             # The provider would refuse every later request that contains the same messages.
-            if is_permanent(error):
+            if run.failed_requests and is_permanent(error):
                 database.undo.undo_invocation(self.thread, self.scope.path)
 
     async def _attempt(self, end: str, run: GraphRun) -> Exception | None:
@@ -190,7 +193,7 @@ class Invocation:
         # In a conversation, the next message may ignore an interrupt, which leaves a tool call open.
         is_asking = bool(self.database.undo.turn) and isinstance(output, dict) and "__interrupt__" in output
         with self.database.transaction() as database:
-            stored = self.saver._values(database).dumps_typed(output)
+            stored = self._values.dumps_typed(output)
             database.outcomes.finish(self.scope.path, stored, stopped_midway=is_asking)
         save()
 

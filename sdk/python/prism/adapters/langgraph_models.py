@@ -16,7 +16,7 @@ from .._dual import block, call_user
 from ..agents.previews import preview
 from ..agents.steps import current_step
 from .langgraph_scopes import invoked_scope
-from .langgraph_steps import ATTEMPTS, AddedStep, Result, as_callers, fingerprint
+from .langgraph_steps import AddedStep, Result, as_callers, enclosing_kind, fingerprint
 from .langgraph_tools import own_policy
 from .langgraph_usage import charge
 from .provider_errors import MODEL_POLICY, is_transient, retry_after
@@ -33,7 +33,7 @@ def scope_for(model: BaseChatModel) -> TaskScope | None:
         return None
     if scope.attempt:
         # A model that wraps another passes its usage on.
-        return None if ATTEMPTS.get(scope.attempt) == "model" else scope
+        return None if enclosing_kind(scope) == "model" else scope
     return scope if scope.session.replays and own_policy(model) is not False else None
 
 
@@ -52,7 +52,7 @@ class ModelRequest:
     async def run(self, function: Callable[[], Any]) -> Result:
         """Call a function that returns a `ChatResult`, unless the journal has its result."""
         scope, model, attempt = self._scope, self._model, functools.partial(self._attempt, function)
-        if scope.attempt and (scope.attempt not in ATTEMPTS or own_policy(model) is False):
+        if scope.attempt and (not enclosing_kind(scope) or own_policy(model) is False):
             return Result(await attempt(), {}, False)
         parts = [(it.type, it.content, getattr(it, "tool_calls", None)) for it in self._messages]
         name = getattr(model, "model_name", None) or getattr(model, "model", None)

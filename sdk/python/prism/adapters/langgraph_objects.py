@@ -38,6 +38,7 @@ class ObjectStore:
         self.last: int = max(self._recent, default=segments[-1][1] if segments else 0)
         # The objects that this process has seen, by a digest of their content.
         self.known: dict[object, int] = {}
+        self.loaded: set[int] = set()
 
     def add(self, kind: str, payload: object, children: Sequence[int] = ()) -> int:
         """Store an object and return its number."""

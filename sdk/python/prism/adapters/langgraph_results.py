@@ -28,9 +28,9 @@ def dump_result(serde: SerializerProtocol, value: Any) -> Json:
     """Encode a value. If that is impossible, only a replay fails, because the effect has happened."""
     try:
         kind, data = serde.dumps_typed(value)
-    except (TypeError, ValueError):
+        record = {"type": kind, "value": _to_json(_unpack(data) if kind == "msgpack" else bytes(data))}
+    except Exception:
         return {"unrecordable": type(value).__name__}
-    record = {"type": kind, "value": _to_json(_unpack(data) if kind == "msgpack" else bytes(data))}
     # The serializer turns tuples into lists, which LangGraph would not take for channels and their values.
     if isinstance(value, Command) and isinstance(value.update, (list, tuple)):
         record["pairs"] = all(isinstance(item, tuple) for item in value.update)

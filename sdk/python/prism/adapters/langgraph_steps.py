@@ -22,7 +22,7 @@ from .tasks import TaskScope
 
 Kind = Literal["model", "tool"]
 # The attempts of the steps that the adapter has added. The others are the program's.
-ATTEMPTS: WeakKeyDictionary[Attempt, Kind] = WeakKeyDictionary()
+ATTEMPTS: WeakKeyDictionary[Attempt, AddedStep] = WeakKeyDictionary()
 # The key that tells a recorded result from one that an operator has supplied.
 _OUTCOME = "langgraph"
 _INTERRUPTED = {_OUTCOME: "interrupted"}
@@ -34,6 +34,11 @@ class Result(NamedTuple):
     value: Any
     notes: Json | None
     replayed: bool
+
+
+def enclosing_kind(scope: TaskScope) -> Kind | None:
+    """Return the kind of the innermost step around a scope, unless that step is the program's."""
+    return ATTEMPTS[scope.attempt].kind if scope.attempt and scope.attempt in ATTEMPTS else None
 
 
 def fingerprint(value: object) -> str:
@@ -57,7 +62,7 @@ class AddedStep:
     """One call. It takes a further step after an interrupt, or when a failed invocation is resumed."""
 
     def __init__(self, scope: TaskScope, kind: Kind, label: str, identity: str, options: Json) -> None:
-        self._scope, self._kind, self._label, self._options = scope, kind, label, options
+        self._scope, self.kind, self._label, self._options = scope, kind, label, options
         # Identical calls are interchangeable, so their order does not matter.
         self._first = scope.request(label, identity, ordered=True)
         self.name: str = self._first["name"]
@@ -66,6 +71,10 @@ class AddedStep:
         self.retries: Callable[[Exception], bool] = lambda _: True
         # Whether an error is left to the node's retry policy, instead of being replayed.
         self.defers: Callable[[Exception], bool] = lambda _: False
+
+    def guards(self, scope: TaskScope) -> bool:
+        """Return whether a crash in this call parks the agent, and `scope` is directly inside it."""
+        return self._options.get("on_crash") != "retry" and scope.memo is self._scope.memo
 
     async def run(self, function: Callable[[], Any]) -> Result:
         """Return the function's result or raise its exception, the recorded one if there is any."""
@@ -117,7 +126,7 @@ class AddedStep:
     async def _call(self, function: Callable[[], Any]) -> Any:
         running = current()
         assert running.attempt
-        ATTEMPTS[running.attempt] = self._kind
+        ATTEMPTS[running.attempt] = self
         # The steps inside the call keep their names when it takes a further step.
         with running.child(self.name) as inner:
             # Parking would interrupt the enclosing step.
@@ -130,7 +139,9 @@ class AddedStep:
         # A timeout or an operator fails a step without an exception.
         is_own = failed.code == "step_failed" and failed.type is not None
         error = failed if not is_own else raised[0] if raised else load_error(stored, failed)
-        if self._kind == "tool":
+        if error is failed:
+            return error  # It names the step, so an operator's decision applies to that step.
+        if self.kind == "tool":
             self._scope.graph_run.tool_errors[failed.step] = error
         else:
             self._scope.graph_run.failed_requests.add(failed.step)

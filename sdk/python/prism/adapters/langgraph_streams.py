@@ -30,8 +30,8 @@ from .tasks import GraphRun
 from .tokens import relay
 
 _LABEL = labelled("model.stream", "0" * 12)
-# An edited node may never ask for the request that a crash interrupted.
-_MODEL_LABELS = (_LABEL, f"{LABEL}:")
+# After an edit or an operator's decision, a node may never repeat the call that a crash interrupted.
+_ADDED_LABELS = (_LABEL, f"{LABEL}:", "tool:")
 _OPTIONS = {
     "skippable": True,
     "on_crash": "retry",
@@ -89,7 +89,7 @@ class _StreamSteps:
             earlier = [
                 name
                 for name in history.open
-                if name.rpartition("/")[2].startswith(_MODEL_LABELS)
+                if name.rpartition("/")[2].startswith(_ADDED_LABELS)
                 and name not in history.reached
                 and not self._run.paths.isdisjoint(ancestors(name))
             ]

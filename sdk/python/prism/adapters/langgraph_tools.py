@@ -24,11 +24,12 @@ from ..agents import steps
 from ..agents.previews import preview
 from ..errors import UsageError
 from .langgraph_scopes import began_in_older_sdk, invoked_scope
-from .langgraph_steps import ATTEMPTS, AddedStep, fingerprint
+from .langgraph_steps import ATTEMPTS, AddedStep, enclosing_kind, fingerprint
 from .provider_errors import tool_step_policy
 from .tasks import TaskScope
 
 _SCRATCHPAD = "__pregel_scratchpad"
+_OPERATOR_RETRIES_MAX = 100
 
 
 def own_policy(owner: Any) -> Any:
@@ -53,7 +54,7 @@ def _scope_for(tool: BaseTool, names: tuple[str, str]) -> TaskScope | None:
     scope = invoked_scope()
     if not (scope and scope.session.replays) or own_policy(tool) is False:
         return None
-    if scope.attempt and ATTEMPTS.get(scope.attempt) != "tool":
+    if scope.attempt and enclosing_kind(scope) != "tool":
         return None
     return None if any(_is_step(getattr(tool, name, None)) for name in names) else scope
 
@@ -65,8 +66,12 @@ async def _call(
     call_id, history = options.get("tool_call_id"), scope.session.history
     policy = {"on_exhausted": "raise", **tool_step_policy(own_policy(tool))}
     policy["preview"] = preview({"tool": tool.name, **arguments})
+    retries = policy["max_attempts"] != 1
+    if scope.attempt and ATTEMPTS[scope.attempt].guards(scope) and not own_policy(tool):
+        # The operator's decision on the enclosing tool also covers this call.
+        policy.update(on_crash="retry", max_attempts=_OPERATOR_RETRIES_MAX)
     step = AddedStep(scope, "tool", "tool", fingerprint([tool.name, call_id, arguments]), policy)
-    step.retries = lambda error: not isinstance(error, ValidationError)
+    step.retries = lambda error: retries and not isinstance(error, ValidationError)
     is_older = began_in_older_sdk(scope.graph_run.database)
     # Inside a new step, the steps that the tool has already recorded would get other names and run again.
     if is_older and step.name not in history and scope.memo.path in history.paths:

@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import copy
-import io
-import pickle
 from contextlib import suppress
 from typing import Any
 
@@ -56,6 +54,8 @@ class SharingSerializer:
         self._objects, self._serde, self._plain = objects, serde, plain_serializer(serde)
         # Savers with different keys may share a file.
         self._cipher = id(getattr(serde, "cipher", None))
+        # The messages that were stored already. If they came from the store, a load would only copy them.
+        self._unchanged: dict[int, BaseMessage] = {}
 
     def dumps_typed(self, obj: Any) -> tuple[str, bytes]:
         return REFERENCE, b"%d" % self._add(obj, 0)
@@ -89,26 +89,24 @@ class SharingSerializer:
             if len(data) > _LEAF_BYTES_MAX and not isinstance(value, BaseMessage):
                 index_chunks(objects)
             objects.known[key] = add_serialized(objects, kind, data)
+        elif BaseMessage in type(value).__mro__:
+            self._unchanged[objects.known[key]] = value
         return objects.known[key]
 
     def _key(self, value: Any) -> object:
         """Identify a value by its content, because a node may change a message in place."""
-        if BaseMessage in type(value).__mro__:
-            # This is several times faster than the serializer, and runs for the whole history.
-            with suppress(Exception):
-                pickler = pickle.Pickler(buffer := io.BytesIO())
-                pickler.fast = True
-                pickler.dump((vars(value), value.__pydantic_extra__))
-                return self._cipher, type(value), content_key(buffer.getvalue())
         kind, data = self._plain.dumps_typed(value)
         return self._cipher, kind, content_key(data)
 
     def _load(self, number: int) -> Any:
         objects = self._objects
+        if number in self._unchanged and number in objects.loaded:
+            return self._unchanged.pop(number)
         kind, payload, children = objects.get(number)
         if kind in (_LEAF, _CHUNKED):
             stored = tuple(payload) if kind == _LEAF else (payload, read_bytes(objects, children[0]))
             value = self._serde.loads_typed(stored)
+            objects.loaded.add(number)
             with suppress(TypeError):  # The value can be loaded, but no longer stored.
                 objects.known[self._key(value)] = number
             return value

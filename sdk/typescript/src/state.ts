@@ -24,7 +24,8 @@ export class ActorState {
 
   constructor(initial: object, stash: Json | undefined) {
     if (Object.getPrototypeOf(initial) !== Object.prototype) throw new UsageError("the state of an actor must be a plain object");
-    const stored = (this.#stored = (stash ?? undefined) as Stored | undefined);
+    // Skipping the first turn leaves an empty object.
+    const stored = (this.#stored = (stash as Partial<Stored> | undefined)?.known ? (stash as Stored) : undefined);
     this.#known = Object.keys(initial);
     const added = Object.entries(initial).filter(([key]) => !stored?.known.includes(key));
     const merged = () => ({ ...Object.fromEntries(added), ...(stored && (decode(stored.state) as object)) });

@@ -314,14 +314,14 @@ fn a_data_directory_with_a_newer_format_is_rejected() {
     let mut server = Server::start();
     server.kill();
     let format = server.place.data().join("format");
-    std::fs::write(&format, "prism-data 5\n").expect("written");
+    std::fs::write(&format, "prism-data 6\n").expect("written");
     let error = server.try_start(&[], &[]).expect_err("newer").stderr;
     let error: Vec<&str> = error
         .lines()
         .skip_while(|l| !l.starts_with("error:"))
         .collect();
     assert_shows(
-        "format 5, …up to 4; nothing was started or changed…version of prismd…PRISM-",
+        "format 6, …up to 5; nothing was started or changed…version of prismd…PRISM-",
         &error.join("\n"),
     );
     // A directory that predates the format file still opens.
@@ -329,6 +329,6 @@ fn a_data_directory_with_a_newer_format_is_rejected() {
     server.restart();
     assert_eq!(
         std::fs::read_to_string(&format).expect("written"),
-        "prism-data 4\n"
+        "prism-data 5\n"
     );
 }

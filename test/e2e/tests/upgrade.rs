@@ -29,3 +29,12 @@ fn services_sandboxes_and_agents_work_while_versions_are_mixed() {
         include_str!("upgrade_services.sh"),
     );
 }
+
+#[test]
+#[needs(curl, jq, release_4)]
+fn services_sandboxes_and_agents_work_beside_nodes_of_format_4() {
+    run(
+        "PRISM_FORMAT_4_BIN_DIR",
+        include_str!("upgrade_services.sh"),
+    );
+}

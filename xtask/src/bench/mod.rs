@@ -33,8 +33,8 @@ pub fn main(repo: &Repo, args: &[String]) -> Result<ExitCode> {
     let mut command = BenchRunner::build(repo)?.command();
     // `--all` skips these slow builds, because the published tables do not compare releases.
     for release in &RELEASES {
-        if args.iter().any(|arg| arg == release.bench) {
-            eprintln!("preparing the earlier release for {}", release.bench);
+        if let Some(bench) = release.bench.filter(|it| args.iter().any(|arg| arg == it)) {
+            eprintln!("preparing the earlier release for {bench}");
             command.env(release.variable, released::binaries(repo, release)?);
         }
     }

@@ -17,25 +17,31 @@ pub struct Release {
     /// Names a directory with the release's `prismd` and `prismctl`.
     pub variable: &'static str,
     /// The benchmark that compares the checkout with this release.
-    pub bench: &'static str,
+    pub bench: Option<&'static str>,
     commit: &'static str,
     /// The tool that a test declares to get this release.
     tool: &'static str,
 }
 
 /// The releases that tests start.
-pub const RELEASES: [Release; 2] = [
+pub const RELEASES: [Release; 3] = [
     Release {
         variable: "PRISM_RELEASED_BIN_DIR",
-        bench: "sandbox-start",
+        bench: Some("sandbox-start"),
         commit: "2cf3f6e3e0d0991aa9bfdbf69a891bae064962eb",
         tool: "release_2",
     },
     Release {
         variable: "PRISM_AGENTS_RELEASED_BIN_DIR",
-        bench: "python-upload",
+        bench: Some("python-upload"),
         commit: "97f93f767db78b53eef9bc0031677425ddef0cb9",
         tool: "release_3",
+    },
+    Release {
+        variable: "PRISM_FORMAT_4_BIN_DIR",
+        bench: None,
+        commit: "ccc7a3d85f9f7ad93631e4b482fc3e7ed92c3e3a",
+        tool: "release_4",
     },
 ];
 

@@ -94,8 +94,8 @@ const MECHANISMS: &[Mechanism] = &[
     },
     Mechanism {
         patterns: &["fill(b'*')"],
-        replacement: "prism_agent_host::SecretMask",
-        allowed: &["crates/plane/agent-host/src/mask.rs"],
+        replacement: "prism_api::agent::SecretMask",
+        allowed: &["crates/contract/api/src/agent/mask/mod.rs"],
     },
     Mechanism {
         patterns: &[

@@ -29,6 +29,10 @@ fn a_lone_surrogate_does_not_prevent_masking() {
 #[test]
 fn truncation_leaves_no_part_of_a_secret() {
     assert_eq!(mask().tail(b"top/key!".to_vec(), 4), "***!");
+    assert_eq!(
+        mask().unmasked_tail(b"top/key top/key".to_vec(), 11),
+        "*** top/key"
+    );
 }
 
 #[test]

@@ -127,7 +127,7 @@ fn the_upgrade_from_format_3_is_stored() {
         .apply(&[Change::Cluster(ClusterChange::FormatUpgraded)]);
     assert_eq!(w.state.data_format(), DataFormat::Named);
     w.ok(ClusterCommand::UpgradeFormat);
-    assert_eq!(w.reloaded().data_format(), DataFormat::Volumes);
+    assert_eq!(w.reloaded().data_format(), DataFormat::CURRENT);
 }
 
 #[test]

@@ -218,8 +218,8 @@ impl HostedRun {
                 timed_out: output.timed_out,
                 truncated: output.truncated
                     || output.stdout.len().max(output.stderr.len()) > OUTPUT_MAX,
-                stdout: self.mask().tail(output.stdout, OUTPUT_MAX),
-                stderr: self.mask().tail(output.stderr, OUTPUT_MAX),
+                stdout: self.mask().unmasked_tail(output.stdout, OUTPUT_MAX),
+                stderr: self.mask().unmasked_tail(output.stderr, OUTPUT_MAX),
             })
         });
         let finish = FinishBody {

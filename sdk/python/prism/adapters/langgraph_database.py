@@ -18,9 +18,9 @@ from ..agents.session import Json, Session
 from .langgraph_objects import ObjectStore
 from .langgraph_outcomes import Outcomes
 from .langgraph_tables import TABLES, Tables
+from .langgraph_tasks import GraphRun
 from .langgraph_undo import UndoLog
 from .langgraph_values import REFERENCE, add_serialized
-from .tasks import GraphRun
 
 _opening = threading.Lock()
 

@@ -13,8 +13,8 @@ from langgraph.pregel._loop import PregelLoop
 from langgraph.types import RetryPolicy
 
 from ..errors import PrismError, StepFailed, StepTimeout, describe
+from .langgraph_tasks import GraphRun
 from .provider_errors import is_permanent
-from .tasks import GraphRun
 
 # For the outages that no step retries. These attempts span two minutes.
 OUTAGE_POLICY = RetryPolicy(initial_interval=0.5, max_interval=30, max_attempts=10, jitter=False)

@@ -21,9 +21,9 @@ from .langgraph_database import Database
 from .langgraph_errors import close_tool_calls, with_defaults
 from .langgraph_saver import PrismSaver, save
 from .langgraph_streams import streaming
+from .langgraph_tasks import RUN, GraphRun
 from .langgraph_upgrades import missing_parts
 from .provider_errors import is_permanent
-from .tasks import RUN, GraphRun
 
 
 @dataclass

@@ -17,10 +17,10 @@ from ..agents.previews import preview
 from ..agents.steps import current_step
 from .langgraph_scopes import invoked_scope
 from .langgraph_steps import AddedStep, Result, as_callers, enclosing_kind, fingerprint
+from .langgraph_tasks import TaskScope
 from .langgraph_tools import own_policy
 from .langgraph_usage import charge
 from .provider_errors import MODEL_POLICY, is_transient, retry_after
-from .tasks import TaskScope
 
 LABEL = "model.request"
 _HAS_FALLBACK = ContextVar("prism_has_fallback", default=False)

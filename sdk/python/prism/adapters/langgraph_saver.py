@@ -18,8 +18,8 @@ from ..agents.directory import checkpoint as save_directory
 from ..agents.scope import current
 from .langgraph_database import Database, open_database
 from .langgraph_tables import Key
+from .langgraph_tasks import RUN, GraphRun
 from .langgraph_values import SharingSerializer, plain_serializer
-from .tasks import RUN, GraphRun
 
 # The start of the task ID of a write that holds the steps of an interrupted task. LangGraph never sees it.
 _STEPS_OF = "prism:"

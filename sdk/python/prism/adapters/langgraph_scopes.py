@@ -9,10 +9,11 @@ from typing import Any
 from langgraph.config import get_config
 
 from .._json import digest
+from ..agents.memo import StepMemo
 from ..agents.scope import RESOLVERS, Scope, current, labelled
 from .langgraph_database import Database
 from .langgraph_saver import PrismSaver
-from .tasks import RUN, GraphRun, StepMemo, TaskScope
+from .langgraph_tasks import RUN, GraphRun, TaskScope
 
 # A step in a node may call a model, so its three attempts span 40 seconds.
 NODE_DEFAULTS = {"backoff": {"initial": 10, "factor": 3}}

@@ -18,7 +18,7 @@ from ..errors import StepCancelled, StepFailed
 from .failures import dump_error, load_error
 from .langgraph_outcomes import RETRY
 from .langgraph_results import dump_result, load_result
-from .tasks import TaskScope
+from .langgraph_tasks import TaskScope
 
 Kind = Literal["model", "tool"]
 # The attempts of the steps that the adapter has added. The others are the program's.

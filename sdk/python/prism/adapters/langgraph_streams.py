@@ -26,7 +26,7 @@ from ..agents.scope import Scope, current, is_entered, labelled
 from ..agents.session import FINISHED, Json
 from ..errors import ApiError, Cancelled, Stopped, describe
 from .langgraph_models import LABEL
-from .tasks import GraphRun
+from .langgraph_tasks import GraphRun
 from .tokens import relay
 
 _LABEL = labelled("model.stream", "0" * 12)

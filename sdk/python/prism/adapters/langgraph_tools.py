@@ -25,8 +25,8 @@ from ..agents.previews import preview
 from ..errors import UsageError
 from .langgraph_scopes import began_in_older_sdk, invoked_scope
 from .langgraph_steps import ATTEMPTS, AddedStep, enclosing_kind, fingerprint
+from .langgraph_tasks import TaskScope
 from .provider_errors import tool_step_policy
-from .tasks import TaskScope
 
 _SCRATCHPAD = "__pregel_scratchpad"
 _OPERATOR_RETRIES_MAX = 100

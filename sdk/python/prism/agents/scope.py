@@ -21,8 +21,8 @@ from .branches import Position, pool_branch, position, running_loop
 from .session import Json, Session
 
 if TYPE_CHECKING:
-    from ..adapters.tasks import StepMemo
     from .attempt import Attempt
+    from .memo import StepMemo
     from .turns import Turn
 
 _ESCAPES = {code: f"%{code:02X}" for code in (*b"%/@#", *range(32), *range(127, 160))}

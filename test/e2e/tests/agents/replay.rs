@@ -36,16 +36,27 @@ fn nested_programs_survive_a_stop_at_every_point() {
     run(". ./property.sh 11 33 10");
 }
 
-#[test]
-#[long]
-#[needs(root, frameworks, release_3)]
-fn released_journals_keep_their_step_names_and_effect_keys() {
-    let released = std::env::var_os("PRISM_AGENTS_RELEASED_BIN_DIR").expect(
-        "PRISM_AGENTS_RELEASED_BIN_DIR names the released binaries; `cargo xtask test` sets it",
-    );
-    let released = std::fs::canonicalize(released).expect("PRISM_AGENTS_RELEASED_BIN_DIR exists");
+/// Replays the journals of the release whose binaries `variable` names.
+fn replay_released(variable: &str) {
+    let released = std::env::var_os(variable)
+        .and_then(|directory| std::fs::canonicalize(directory).ok())
+        .unwrap_or_else(|| panic!("{variable} must name a directory; `cargo xtask test` sets it"));
     run(&format!(
         "ln -s '{}' released; . ./released.sh",
         released.display()
     ));
+}
+
+#[test]
+#[long]
+#[needs(root, frameworks, release_3)]
+fn journals_of_format_3_keep_their_step_names_and_effect_keys() {
+    replay_released("PRISM_AGENTS_RELEASED_BIN_DIR");
+}
+
+#[test]
+#[long]
+#[needs(root, frameworks, release_4)]
+fn journals_of_format_4_keep_their_step_names_and_effect_keys() {
+    replay_released("PRISM_FORMAT_4_BIN_DIR");
 }

@@ -153,4 +153,5 @@ pub const TOOLS: &[Tool] = &[
     // The releases of these data formats, which `released.rs` builds from the Git history.
     Tool::other("release_2", ""),
     Tool::other("release_3", ""),
+    Tool::other("release_4", ""),
 ];

@@ -104,7 +104,7 @@ wire! {
     #[request]
     #[derive(Default)]
     pub struct AgentTypeRollbackBody {
-        /// A retained version; the current one retries a halted rollout. Default: the newest earlier one that has worked and was not rejected.
+        /// A retained version; the current one retries a halted rollout. Default: the newest earlier one that was not rejected and has worked, or else one that no agent has tried.
         pub version: Option<u32>,
     }
 }

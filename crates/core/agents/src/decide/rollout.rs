@@ -73,7 +73,7 @@ impl Draft<'_> {
             Trial::Started if self.ended_turn == Some((id, false)) => {
                 return self.count_failed_turn(id, member);
             }
-            Trial::Failed if has_worked => return self.mark_tested(member),
+            Trial::Failed if has_worked => return self.mark_tested(member, true),
             _ => return,
         };
         self.set_membership(id, TypeMembership { trial, ..member });
@@ -82,13 +82,18 @@ impl Draft<'_> {
         }
     }
 
-    fn mark_tested(&mut self, member: TypeMembership) {
+    /// Notes an outcome on a version that has yet to work.
+    fn mark_tested(&mut self, member: TypeMembership, has_worked: bool) {
         if let Some(record) = self.type_with_id(member.of)
             && record.version(member.version).is_some_and(|it| it.untested)
         {
             let mut record = Arc::unwrap_or_clone(record);
-            for version in &mut record.versions {
-                version.untested &= version.number != member.version;
+            for version in record
+                .versions
+                .iter_mut()
+                .filter(|it| it.number == member.version)
+            {
+                (version.untested, version.has_failed) = (!has_worked, !has_worked);
             }
             self.put_type(record);
         }
@@ -96,6 +101,7 @@ impl Draft<'_> {
 
     /// Halts a version on which several turns have failed, and none has succeeded.
     fn count_failed_turn(&mut self, id: AgentId, member: TypeMembership) {
+        self.mark_tested(member, false);
         let Some(record) = self.type_with_id(member.of).filter(|record| {
             member.version == record.current
                 && record.version(member.version).is_some_and(|it| it.untested)
@@ -118,9 +124,7 @@ impl Draft<'_> {
 
     /// `member` is the agent's membership before the outcome.
     fn count_trial(&mut self, id: AgentId, member: TypeMembership, outcome: Trial) {
-        if outcome == Trial::Passed {
-            self.mark_tested(member);
-        }
+        self.mark_tested(member, outcome == Trial::Passed);
         let Some(record) = self.type_with_id(member.of) else {
             return;
         };

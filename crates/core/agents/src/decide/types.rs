@@ -86,6 +86,7 @@ impl Draft<'_> {
                 schedule: None,
                 rejected: false,
                 untested: !has_worked,
+                has_failed: false,
                 created: self.now,
             });
             if new.changes_owner {

@@ -55,6 +55,9 @@ pub struct TypeVersion {
     /// Whether no agent has worked on its program yet.
     #[serde(default, skip_serializing_if = "prism_types::is_default")]
     pub untested: bool,
+    /// Whether an agent or a turn has failed on it while it was untested.
+    #[serde(default, skip_serializing_if = "prism_types::is_default")]
+    pub has_failed: bool,
     /// The time of the deploy.
     pub created: TimeMs,
 }
@@ -133,6 +136,15 @@ impl AgentType {
         self.versions
             .iter()
             .rfind(|it| it.number < self.current && !it.rejected && !it.untested)
+    }
+
+    /// The version that a rollback uses by default. If none has worked, it is the newest earlier
+    /// one that no agent has tried.
+    pub fn rollback_target(&self) -> Option<&TypeVersion> {
+        let is_untried =
+            |it: &&TypeVersion| it.number < self.current && !it.rejected && !it.has_failed;
+        self.earlier()
+            .or_else(|| self.versions.iter().rfind(is_untried))
     }
 
     /// The ID under which a version's owner is stored. Each version has its own, so that a fallback

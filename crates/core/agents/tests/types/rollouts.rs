@@ -295,7 +295,22 @@ fn a_version_that_has_never_worked_is_no_fallback() {
     w.settle(deploy("v2"));
     w.break_agent("bob");
     assert!(w.is_halted());
-    assert_eq!((w.chat().serving().number, w.chat().earlier()), (2, None));
+    assert_eq!(
+        (w.chat().serving().number, w.chat().rollback_target()),
+        (2, None)
+    );
+}
+
+#[test]
+fn a_rollback_prefers_a_version_that_has_worked_to_an_untried_one() {
+    let target = |w: &World| w.chat().rollback_target().map(|it| it.number);
+    let mut w = deployed();
+    w.settle(deploy("v2"));
+    assert_eq!(target(&w), Some(1));
+    w.sleeper("alice");
+    w.settle(deploy("v3"));
+    w.settle(deploy("v4"));
+    assert_eq!(target(&w), Some(2));
 }
 
 #[test]

@@ -25,7 +25,7 @@ fn a_raised_version_survives_the_next_start() {
     fs::write(path(dir.path()), "prism-data 1\n").expect("written");
     raise_version(dir.path()).expect("raised");
     check(dir.path(), &[]).expect("second start");
-    assert_eq!(read(dir.path()).expect("readable"), Some(4));
+    assert_eq!(read(dir.path()).expect("readable"), Some(5));
 }
 
 #[test]
@@ -35,12 +35,12 @@ fn older_directories_open_and_newer_or_corrupt_ones_are_rejected() {
     assert_eq!(read(data).expect("it is of before"), None);
     check(data, &[]).expect("it is written");
     check(data, &[]).expect("and read");
-    assert_eq!(read(data).expect("it reads"), Some(4));
-    for newer in [5, 77, u32::MAX] {
+    assert_eq!(read(data).expect("it reads"), Some(5));
+    for newer in [6, 77, u32::MAX] {
         fs::write(path(data), format!("{NAME} {newer}\n")).expect("written");
         let why = check(data, &[]).expect_err("newer").to_string();
         let expected =
-            format!("format specifies format {newer}, but this version of Prism reads up to 4");
+            format!("format specifies format {newer}, but this version of Prism reads up to 5");
         assert!(why.contains(&expected), "{why}");
     }
     for bad in [

@@ -195,7 +195,9 @@ backend() {
 
 turns() {
     deploy() {
-        agent deploy chat --python none --idle-after 200ms --keep-warm 0s --volume shared:/outside -e VERSION=$1 -- python3 turns.py
+        echo "{agent: chat, python: none, command: [python3, turns.py], files: [turns.py], env: {VERSION: '$1'},
+            idle_after: 200ms, keep_warm: 0s, volumes: [{name: shared, at: /outside}]}" > turns.yaml
+        agent deploy turns.yaml
     }
     turn() { agent turns chat/ann "$1" -o json | field "$2"; }
     deploy 1; same "$(agent send chat/ann one --wait)" '["1:one"]'

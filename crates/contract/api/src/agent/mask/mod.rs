@@ -91,9 +91,15 @@ impl SecretMask {
             .unwrap_or(data.len())
     }
 
-    /// Returns the last `max` bytes as text. It masks only the secrets that could not be found
-    /// afterwards, because the cut or the conversion to text damages them.
+    /// Masks `data` and then returns its last `max` bytes as text.
     pub fn tail(&self, mut data: Vec<u8>, max: usize) -> String {
+        self.bytes(&mut data, usize::MAX);
+        String::from_utf8_lossy(&data[data.len().saturating_sub(max)..]).into_owned()
+    }
+
+    /// Like [`Self::tail`], for text that is masked later. It masks only the secrets that could not be found
+    /// afterwards, because the cut or the conversion to text damages them.
+    pub fn unmasked_tail(&self, mut data: Vec<u8>, max: usize) -> String {
         let start = data.len().saturating_sub(max);
         let is_text = |secret: &Vec<u8>| str::from_utf8(secret).is_ok();
         let binary = Self::new(Vec::from_iter(
@@ -106,8 +112,6 @@ impl SecretMask {
 
     /// Masks text in place.
     pub fn text(&self, text: &mut String) {
-        let mut data = std::mem::take(text).into_bytes();
-        self.bytes(&mut data, usize::MAX);
-        *text = String::from_utf8_lossy(&data).into_owned();
+        *text = self.tail(std::mem::take(text).into_bytes(), usize::MAX);
     }
 }

@@ -93,9 +93,9 @@ pub(crate) async fn rollback(app: &App, request: &ApiRequest) -> ApiResult<Respo
     }
     types::check_owner(app, request, &of).await?;
     let body: AgentTypeRollbackBody = parse_body(&request.body)?;
-    let to = body.version.or(of.earlier().map(|it| it.number)).ok_or_else(|| {
+    let to = body.version.or(of.rollback_target().map(|it| it.number)).ok_or_else(|| {
         let message = format!(
-            "agent type {} has no version before {} that has worked and was not rejected; name a version, or deploy a fix",
+            "agent type {} has no version before {} that is safe to return to; name a version, or deploy a fix",
             of.name, of.current
         );
         ApiError::new(Reason::WrongState, message)

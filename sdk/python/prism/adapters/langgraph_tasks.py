@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import copy
-import re
 import threading
 from collections.abc import Iterator
 from concurrent.futures import Future
@@ -13,15 +11,15 @@ from typing import TYPE_CHECKING, Any
 
 from ..agents.awake import keep_awake
 from ..agents.history import ancestors
+from ..agents.memo import StepMemo
 from ..agents.scope import Scope
-from ..agents.session import Json, Session
+from ..agents.session import Session
 from ..errors import StepCancelled
 
 if TYPE_CHECKING:
     from .langgraph_database import Database
 
 RUN: ContextVar[GraphRun | None] = ContextVar("prism_graph_run", default=None)
-_RESTARTS = re.compile(r"\++(?=/|$)")
 
 
 class GraphRun:
@@ -70,35 +68,6 @@ class GraphRun:
             yield
         finally:
             done.set()
-
-
-class StepMemo:
-    """The outcomes of a task's steps. An interrupted task may resume after a stash has dropped them."""
-
-    def __init__(self, path: str, saved: Json | None) -> None:
-        self.path = path
-        # Under the same path, the journal has the steps, and may have newer outcomes.
-        self._dropped: Json = saved["steps"] if saved and saved["path"] != path else {}
-        self.steps: Json = dict(saved["steps"]) if saved else {}
-        if saved and saved["path"] == path:
-            self._dropped = {name: self.steps[name] for name in saved["dropped"]}
-
-    def relative(self, name: str) -> str:
-        """Return the part of a step's name that is the same in every execution of the task."""
-        return _RESTARTS.sub("", name.removeprefix(self.path))
-
-    def recall(self, name: str) -> Json | None:
-        """Return the outcome of a step that a stash has dropped."""
-        return copy.deepcopy(self._dropped.get(self.relative(name)))
-
-    def remember(self, name: str, step: Json) -> None:
-        """Keep an outcome, unless it belongs to a fiber that stashes."""
-        if step["state"] in ("COMPLETED", "FAILED") and "@" not in (key := self.relative(name)):
-            self.steps[key] = copy.deepcopy(step)
-
-    def dump(self) -> Json:
-        """Return the `saved` argument of the task's next execution."""
-        return {"path": self.path, "steps": dict(self.steps), "dropped": list(self._dropped)}
 
 
 class TaskScope(Scope):

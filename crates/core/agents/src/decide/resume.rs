@@ -117,7 +117,7 @@ impl Draft<'_> {
             Some(Resolution::Result(_)) if steps.len() > 1 => reject(
                 Reason::Invalid,
                 format!(
-                    "{} steps need a decision; name the step that has this result, such as {:?}",
+                    "{} steps need a decision; name the step that has this result, such as with --step {:?}",
                     steps.len(),
                     steps[0].name
                 ),

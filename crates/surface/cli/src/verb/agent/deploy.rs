@@ -135,7 +135,10 @@ fn report(answer: &Value, is_dry_run: bool, out: &CliOutput) -> Result<(), Failu
     for (count, effect) in [
         (result.upgraded, "move at once"),
         (result.resumed, "resume"),
-        (result.deferred, "move after the current turn"),
+        (
+            result.deferred,
+            "move after the current turn or at the next wait",
+        ),
         (result.unchanged, "not move"),
     ] {
         if count > 0 && result.changed {

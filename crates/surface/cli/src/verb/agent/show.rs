@@ -8,7 +8,7 @@ use crate::exit::Failure;
 use crate::output::{CliOutput, Column, Format, Table, doc, exact_numbers, human, text};
 use crate::server::{now, typed};
 
-const PREVIEW_COLUMNS: usize = 200;
+pub(super) const PREVIEW_COLUMNS: usize = 200;
 
 /// The start of a JSON value, for a table cell.
 pub(crate) fn preview(value: Option<&Value>) -> String {

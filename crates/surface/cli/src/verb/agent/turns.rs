@@ -6,10 +6,10 @@ use prism_api::routes;
 use prism_types::Reason;
 use serde_json::Value;
 
-use super::show::preview;
+use super::show::{PREVIEW_COLUMNS, preview};
 use crate::exit::Failure;
 use crate::listing::{self, WatchArgs};
-use crate::output::{CliOutput, Column, Format, Table, doc, human};
+use crate::output::{CliOutput, Column, Format, Table, doc, human, text};
 use crate::server::{Server, now, typed};
 
 /// List the finished turns of an agent, newest first.
@@ -89,8 +89,10 @@ fn table(items: &[Value]) -> Result<Table, Failure> {
             turn.tokens.to_string(),
             turn.subject.unwrap_or_default(),
             preview(item.get("body")),
-            turn.error
-                .map_or_else(|| preview(item.get("result")), |error| error.message),
+            turn.error.map_or_else(
+                || preview(item.get("result")),
+                |error| text::fit(&error.message, PREVIEW_COLUMNS),
+            ),
         ]);
     }
     Ok(table)

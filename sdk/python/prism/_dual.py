@@ -22,6 +22,7 @@ T = TypeVar("T")
 Async = Coroutine[Any, Any, T]
 
 BLOCKING = ContextVar("prism_blocking", default=False)
+IO_THREAD_NAME = "prism-io"
 _CO_COROUTINE = 0x80  # Importing `inspect` for this constant would take longer than loading the SDK.
 
 
@@ -95,7 +96,7 @@ async def in_thread(function: Callable[[], T]) -> T:
             except BaseException as error:
                 future.set_exception(error)
 
-    threading.Thread(target=copy_context().run, args=(work,), daemon=True).start()
+    threading.Thread(target=copy_context().run, args=(work,), name=IO_THREAD_NAME, daemon=True).start()
     return await asyncio.wrap_future(future)
 
 

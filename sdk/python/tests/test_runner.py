@@ -132,6 +132,19 @@ class Time(Case):
         ).result()
         self.assertEqual(self.elapsed(), 5 * 3600)
 
+    def test_the_clock_waits_for_a_thread_that_is_slow_to_start(self):
+        class Preempted(threading.Thread):
+            def _set_native_id(self):  # The thread has an ID, but does not count as alive yet.
+                time.sleep(0.03)
+                super()._set_native_id()
+
+        def main():
+            done = threading.Event()
+            Preempted(target=lambda: time.sleep(0.03) or done.set()).start()
+            return done.wait()
+
+        self.assertTrue(self.start(main).result())
+
     def test_a_heartbeat_thread_does_not_stop_the_clock(self):
         def beat():
             while not done.wait(0.001):

@@ -1,7 +1,7 @@
 """Assigns threads and event loops to simulated processes, and finds out whether they all wait.
 
-This is the only part of the runner that depends on the internals of `threading` and `asyncio`. Its hooks
-do nothing in threads that belong to no agent.
+This is the only part of the runner that depends on the internals of `threading`, `asyncio` and AnyIO.
+Its hooks do nothing in threads that belong to no agent.
 """
 
 from __future__ import annotations
@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import functools
 import math
+import queue
 import sys
 import threading
 import time
@@ -18,6 +19,7 @@ from types import FrameType
 from typing import Any
 from weakref import WeakKeyDictionary
 
+from .._dual import IO_THREAD_NAME
 from ..agents.scope import Scope
 from .cluster import Cluster
 
@@ -28,7 +30,7 @@ _SOCKET_SECONDS = 1.0
 @functools.cache
 def _install_hooks() -> None:
     native_start, native_time = threading.Thread.start, asyncio.BaseEventLoop.time
-    native_submit = ThreadPoolExecutor.submit
+    native_submit, native_put = ThreadPoolExecutor.submit, queue.Queue.put_nowait
 
     def start(thread: threading.Thread) -> None:
         if group := getattr(threading.current_thread(), "prism_group", None):
@@ -41,12 +43,18 @@ def _install_hooks() -> None:
             group.note_work(pool, future)
         return future
 
+    def put_nowait(jobs: queue.Queue[Any], item: Any) -> None:
+        if group := getattr(threading.current_thread(), "prism_group", None):
+            group.note_job(jobs)
+        native_put(jobs, item)
+
     def loop_time(loop: asyncio.BaseEventLoop) -> float:
         group: ThreadGroup | None = getattr(threading.current_thread(), "prism_group", None)
         return group.loop_time(loop) if group else native_time(loop)
 
     threading.Thread.start = start  # type: ignore[method-assign,assignment]
     ThreadPoolExecutor.submit = submit  # type: ignore[method-assign,assignment]
+    queue.Queue.put_nowait = put_nowait  # type: ignore[method-assign,assignment]
     asyncio.BaseEventLoop.time = loop_time  # type: ignore[method-assign,assignment]
 
 
@@ -73,6 +81,12 @@ class ThreadGroup:
         self._pools.setdefault(pool, []).append(future)
         for thread in set(pool._threads).difference(self.threads):
             self.adopt(thread)
+
+    def note_job(self, jobs: queue.Queue[Any]) -> None:
+        """Adopt the AnyIO worker that reads this queue, because AnyIO's pool is global too."""
+        for thread in filter(_is_anyio_worker, threading.enumerate()):
+            if vars(thread).get("queue") is jobs and thread not in self.threads:
+                self.adopt(thread)
 
     def _has_work_for(self, worker: threading.Thread) -> bool:
         for reference in self._pools.keyrefs():
@@ -154,10 +168,12 @@ class ThreadGroup:
             if thread.ident is None:
                 return None
             if not thread.is_alive():
-                self.threads.remove(thread)
+                # A thread that is still starting has an ID too.
+                if thread not in threading.enumerate():
+                    self.threads.remove(thread)
                 return None
             frame = frames.get(thread.ident)
-            if skip_daemons and thread.daemon and not _is_in_sdk(frame):
+            if skip_daemons and thread.daemon and thread.name != IO_THREAD_NAME and not _is_in_sdk(frame):
                 continue
             if not frame or not self._is_waiting(thread, frame, frames):
                 return None
@@ -177,9 +193,16 @@ class ThreadGroup:
         variables = frame.f_locals
         subject, forever = variables.get("self"), variables.get("timeout") in (None, -1)
         if place[1] == "wait" and isinstance(subject, threading.Condition):
-            return forever and variables.get("waiter") in vars(subject)["_waiters"]
+            # The timeout of an idle AnyIO worker only retires it.
+            jobs = vars(thread).get("queue") if _is_anyio_worker(thread) else None
+            is_idle = subject is getattr(jobs, "not_empty", None)
+            return (forever or is_idle) and variables.get("waiter") in vars(subject)["_waiters"]
         joins = place[1] in ("join", "_wait_for_tstate_lock") and isinstance(subject, threading.Thread)
         return joins and forever and getattr(subject, "ident", None) in frames
+
+
+def _is_anyio_worker(thread: threading.Thread) -> bool:
+    return type(thread).__module__.startswith("anyio.")
 
 
 def _is_in_sdk(frame: FrameType | None) -> bool:

@@ -129,6 +129,15 @@ class AgentClient(unittest.TestCase):
         )
         self.assertEqual(self.serve(refusal, {"id": "c1", "state": "COMPLETED", "result": 4}).call("add"), 4)
 
+    def test_an_error_may_follow_the_status_200_of_a_long_wait(self):
+        outage = {"code": "PRISM-X", "reason": "unavailable", "message": "no leader", "retryable": True}
+        deleted = {"code": "PRISM-Y", "reason": "not_found", "message": "no agent", "retryable": False}
+        agent = self.serve(outage, {"id": "c1", "state": "COMPLETED", "result": 4}, deleted)
+        self.assertEqual(agent.call("add"), 4)
+        with self.assertRaises(prism.ApiError) as raised:
+            agent.message("m1").result()
+        self.assertEqual(raised.exception.reason, "not_found")
+
     def test_a_feed_resumes_after_its_last_whole_event(self):
         first = event("text", 1, text="hé\u2028") + event("position", 2) + event("text", 3, text="cut")[:-1]
         second = event("text", 3, text="llo") + event("novel", 4) + event("turn", 5, turn=7)

@@ -67,7 +67,7 @@ class Client:
 
     async def call(self, method: str, route: str, body: Any = None, /, **query: Any) -> Any:
         """Send JSON or bytes to a route under `/api/v1`, and return the decoded response."""
-        return json.loads(await self.stream(method, route, body, HTTPResponse.read, **query) or b"null")
+        return await self.stream(method, route, body, _decoded, **query)
 
     async def download(self, route: str, /, **query: Any) -> bytes:
         """Return the body of a GET request."""
@@ -156,16 +156,28 @@ def from_view(kind: type[T], view: dict[str, Any]) -> T:
 def _checked(response: HTTPResponse) -> HTTPResponse:
     if response.status < 300:
         return response
-    text = response.read(BODY_MAX)
+    raise _refusal(response.status, response.read(BODY_MAX))
+
+
+def _decoded(response: HTTPResponse) -> Any:
+    text = response.read()
+    view = json.loads(text or b"null")
+    # Behind a proxy, a long wait sends status 200 before its outcome is known.
+    if isinstance(view, dict) and view.keys() >= {"code", "message", "retryable"}:
+        raise _refusal(response.status, text)
+    return view
+
+
+def _refusal(status: int, text: bytes) -> ApiError:
     cause = None
     try:
         error = json.loads(text)
         cause = error.get("cause")
         reason, message, retry = error.get("reason") or error["code"], error["message"], error["retryable"]
     except (ValueError, KeyError, AttributeError):
-        reason, message, retry = f"http_{response.status}", text[:200].decode(errors="replace"), True
-    kind = _RetryableError if retry and response.status in (429, 502, 503, 504) else ApiError
-    raise kind(reason, message, response.status, cause)
+        reason, message, retry = f"http_{status}", text[:200].decode(errors="replace"), True
+    kind = _RetryableError if retry and status in (200, 429, 502, 503, 504) else ApiError
+    return kind(reason, message, status, cause)
 
 
 def _is_loopback(host: str | None) -> bool:

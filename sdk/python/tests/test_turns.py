@@ -160,6 +160,31 @@ class TurnTest(unittest.TestCase):
         agent.send("a")
         self.assertEqual((agent.call("names"), agent.call("read")), (["greetings", "history"], ["a", "A"]))
 
+    def test_a_read_only_call_runs_no_subclass_hook(self):
+        class Labelled(Chat):
+            def __init_subclass__(cls, label):
+                super().__init_subclass__()
+
+        class Support(Labelled, label="support"):
+            pass
+
+        self.assertEqual(self.runner.start(Support, name="support").call("read"), [])
+
+    def test_an_invalid_retry_after_fails_only_its_step(self):
+        @prism.step
+        def limited() -> None:
+            prism.current_step().retry_after = "Wed, 21 Oct 2026 07:28:00 GMT"
+            raise ConnectionError("down")
+
+        @prism.agent
+        def patient() -> str:
+            try:
+                limited()
+            except prism.StepFailed as error:
+                return error.message
+
+        self.assertIn("21 Oct", self.runner.start(patient, name="patient").result())
+
     def test_an_agent_calls_the_handler_with_the_body(self):
         @prism.agent
         def parent() -> str:

@@ -13,7 +13,6 @@ from .._schema import method_schemas, schema
 from .actions import Action, Duration, Plan, span
 from .program import Entry, Server, register, run_entry
 from .queries import queries_of, require_plain
-from .read_only import is_copying_class
 from .scope import current
 from .session import Json
 from .signature import Signature
@@ -146,8 +145,6 @@ class Actor:
     """
 
     def __init_subclass__(cls, **kwargs: Any) -> None:
-        if is_copying_class(cls):
-            return
         super().__init_subclass__(**kwargs)
         if reserved := _methods(cls).keys() & vars(Actor).keys():
             raise TypeError(f"{cls.__name__}.{min(reserved)} hides a method of prism.Actor; rename it")

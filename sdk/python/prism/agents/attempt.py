@@ -228,7 +228,8 @@ class LocalStep:
 
     def _failure(self, attempt: Attempt, error: BaseException, *, retry: bool) -> Json:
         failure: Json = {"message": describe(error), "retry": retry}
-        if attempt.retry_after is not None and self._session.has_turns:
+        # An invalid delay may be the reason that Prism has refused the first outcome.
+        if retry and attempt.retry_after is not None and self._session.has_turns:
             failure["retry_after"] = span(attempt.retry_after)
         if self._session.replays:
             failure["kind"] = (isinstance(error, StepFailed) and error.type) or type(error).__name__

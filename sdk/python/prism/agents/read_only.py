@@ -14,9 +14,11 @@ from .saved_values import copy_of
 _SHARED = "_prism_shared"
 
 
-def is_copying_class(cls: type) -> bool:
-    """Return whether a subclass of an actor exists only for its read-only calls."""
-    return _SHARED in vars(cls)
+class _Unregistered:
+    """As the first base, hides a subclass from the hooks of `Actor` and of the program's own classes."""
+
+    def __init_subclass__(cls) -> None:
+        pass
 
 
 @functools.cache
@@ -35,7 +37,7 @@ def _copying_class(cls: Any) -> type:
         return cls.__getattribute__(clone, name)
 
     names = {"__module__": cls.__module__, "__qualname__": cls.__qualname__, "__slots__": ()}
-    return type(cls.__name__, (cls,), {**names, "__getattribute__": get, _SHARED: None})
+    return type(cls.__name__, (_Unregistered, cls), {**names, "__getattribute__": get})
 
 
 def call_on_copy(actor: Any, function: Callable[..., Any], /, **arguments: Any) -> Any:

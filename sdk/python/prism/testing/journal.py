@@ -122,13 +122,14 @@ def wait(agent: AgentRecord, body: Json) -> Step | None:
 def finish(agent: AgentRecord, body: Json) -> Step:
     """Record an attempt's outcome, with its key writes and messages."""
     step, error = require(agent, body["name"]), body.get("error")
+    delay_min = millis((error or {}).get("retry_after", 0))
     if step.state == "RUNNING":
         _commit_writes(agent, body)
         if error:
             reported = failure("timeout" if error.get("timed_out") else "step_failed", error["message"])
             reported["error"]["kind"] = error.get("kind")
             if error.get("retry", True):
-                retry_later(agent, step, reported, millis(error.get("retry_after", 0)))
+                retry_later(agent, step, reported, delay_min)
             else:
                 agent.conclude(step, reported)
         else:

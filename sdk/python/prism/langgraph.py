@@ -14,9 +14,11 @@ from __future__ import annotations
 import asyncio
 from typing import Any
 
-from .adapters import langgraph_version as _  # noqa: F401
+from .adapters.versions import require_supported
 
-# isort: split
+require_supported("langgraph")
+# ruff: noqa: E402
+
 from langchain_core.runnables import RunnableConfig
 
 from ._dual import Async, Operation

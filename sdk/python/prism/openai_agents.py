@@ -12,9 +12,11 @@ as it arrives. The program gets a response's events once the response is recorde
 A replay runs hooks, guardrails and dynamic instructions again, so their effects belong in steps.
 """
 
-from .adapters import openai_agents_version  # noqa: F401
+from .adapters.versions import require_supported
 
-# isort: split
+require_supported("openai_agents")
+# ruff: noqa: E402
+
 from .adapters.openai_agents_hooks import install as _install
 from .adapters.openai_agents_policies import configure, outside_step, tool_policy
 from .adapters.openai_agents_session import ActorSession

@@ -8,12 +8,13 @@ A tool gets one attempt, unless it sets a policy such as `metadata={"prism": {"o
 
 from __future__ import annotations
 
-import os
 from typing import Any, Literal
 
-from .adapters import pydantic_ai_version  # noqa: F401
+from .adapters.versions import require_supported
 
-# isort: split
+require_supported("pydantic_ai")
+# ruff: noqa: E402
+
 from pydantic_ai import AgentRunResult, RunContext, ToolFailed, UnexpectedModelBehavior, UserPromptNode
 from pydantic_ai.durable_exec import (
     JSON_CODEC,
@@ -39,7 +40,7 @@ from .adapters.pydantic_ai_streams import live, relaying
 from .adapters.runs import recorded_runs
 from .agents.event_loop import TIMEOUT_CALLBACKS
 from .agents.previews import preview
-from .agents.scope import ambiguous, current, is_entered, labelled
+from .agents.scope import ambiguous, current, in_agent, labelled
 from .agents.steps import StepPolicy
 from .agents.work import sleep
 from .errors import Cancelled, PermanentError, StepFailed, StepTimeout, Stopped, UsageError
@@ -111,7 +112,7 @@ class PrismDurability(BaseDurabilityCapability[Any]):
 
     @property
     def in_durable_context(self) -> bool:
-        return is_entered() or bool(os.environ.get("PRISM_AGENT_SOCKET"))
+        return in_agent()
 
     def get_durable_operation_backend(self) -> StepBackend:
         config = RoleBasedOperationConfig(

@@ -4,7 +4,6 @@
 # ruff: noqa: RUF012
 
 import asyncio
-import importlib
 import json
 from unittest import mock
 
@@ -13,7 +12,6 @@ from agents import Runner, TResponseInputItem, function_tool
 from openai_agents_case import AdapterCase, call, text
 
 import prism
-from prism.adapters import openai_agents_version
 from prism.openai_agents import ActorSession
 
 
@@ -113,10 +111,6 @@ class Runs(AdapterCase):
         agent = self.start(run, {"status": 429, "headers": {"Retry-After": "600"}})
         agent.cancel()
         self.assertEqual((agent.wait(), self.seen), ("CANCELLED", []))
-
-    def test_an_unsupported_version_is_refused(self):
-        with mock.patch("agents.__version__", "0.26.2"), self.assertRaisesRegex(ImportError, "0.26.2"):
-            importlib.reload(openai_agents_version)
 
 
 class Sessions(AdapterCase):

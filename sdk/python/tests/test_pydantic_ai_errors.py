@@ -2,10 +2,7 @@
 
 # needs: frameworks
 
-import importlib
-import sys
 import unittest
-from unittest import mock
 
 from pydantic_ai import Agent, ModelHTTPError, RunContext
 from pydantic_ai.exceptions import FallbackExceptionGroup
@@ -103,9 +100,3 @@ class Errors(unittest.TestCase):
         first, replayed = self.outcomes(durable(TestModel(), tools=[ask]))
         self.assertEqual(first.usage, replayed.usage)
         self.assertEqual(first.usage.total_tokens, self.runner.agent("main").usage["tokens"])
-
-    def test_an_unsupported_version_is_refused(self):
-        check = sys.modules["prism.adapters.pydantic_ai_version"]
-        for version in ("1.99.0", "2.9.0", "3.0.0b1"):
-            with mock.patch("pydantic_ai.__version__", version), self.assertRaisesRegex(ImportError, version):
-                importlib.reload(check)

@@ -1,1 +1,1 @@
-"""The internals of `prism.langgraph` and `prism.pydantic_ai`."""
+"""The internals of `prism.langgraph`, `prism.openai_agents` and `prism.pydantic_ai`."""

@@ -22,7 +22,7 @@ from langgraph.constants import TAG_NOSTREAM
 from .._dual import block
 from ..agents.attempt import Attempt
 from ..agents.history import ancestors
-from ..agents.scope import Scope, current, is_entered, labelled
+from ..agents.scope import Scope, current, in_agent, labelled
 from ..agents.session import FINISHED, Json
 from ..errors import ApiError, Cancelled, Stopped, describe
 from .langgraph_models import LABEL
@@ -109,8 +109,7 @@ class _TokenRelay(_Listener):
 
     def on_llm_new_token(self, token: Any, *, run_id: UUID, chunk: Any = None, **details: Any) -> None:
         text = chunk.text if chunk is not None else token
-        in_agent = is_entered() or os.environ.get("PRISM_AGENT_SOCKET")
-        if not (text and isinstance(text, str) and in_agent) or TAG_NOSTREAM in (details.get("tags") or ()):
+        if not (text and isinstance(text, str) and in_agent()) or TAG_NOSTREAM in (details.get("tags") or ()):
             return
         scope, steps = current(), _STEPS.get()
         with suppress(*_REFUSALS):

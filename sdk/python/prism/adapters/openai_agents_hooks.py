@@ -16,10 +16,9 @@ from agents.run import AgentRunner
 from agents.run_internal import run_loop, tool_execution, turn_resolution
 from agents.tracing.provider import DefaultTraceProvider
 
-from ..agents.scope import reading_scope
+from ..agents.scope import in_agent, reading_scope
 from .openai_agents_handoffs import recorded_handoff
 from .openai_agents_models import DurableModel
-from .openai_agents_policies import in_agent
 from .openai_agents_runs import begin_run
 from .openai_agents_tools import ToolCall
 

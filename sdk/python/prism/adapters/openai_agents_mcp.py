@@ -17,17 +17,10 @@ from mcp import types
 from pydantic import TypeAdapter
 
 from ..agents.previews import preview
-from ..agents.scope import current
+from ..agents.scope import current, in_agent
 from ..agents.steps import current_step
 from .model_steps import run_model_step
-from .openai_agents_policies import (
-    in_agent,
-    own_policy,
-    policy_of_model,
-    policy_of_tool,
-    step_request,
-    tool_policy,
-)
+from .openai_agents_policies import own_policy, policy_of_model, policy_of_tool, step_request, tool_policy
 from .provider_errors import is_transient
 
 Method = Callable[..., Awaitable[Any]]

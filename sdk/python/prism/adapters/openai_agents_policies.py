@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Callable
 from typing import TYPE_CHECKING, TypeVar, cast
 
-from ..agents.scope import Scope, is_entered
+from ..agents.scope import Scope
 from ..agents.session import Json
 from ..agents.steps import StepPolicy
 from .provider_errors import MODEL_POLICY, tool_step_policy
@@ -86,8 +85,3 @@ def policy_of_model() -> StepPolicy:
 def step_request(scope: Scope, label: str, inputs: object, policy: StepPolicy, preview: str) -> Json:
     """Name a step. The library starts its calls in the same order in each run, from any task."""
     return {**scope.request(label, inputs, ordered=True), **scope.step_defaults, **policy, "preview": preview}
-
-
-def in_agent() -> bool:
-    """Return whether the calling code belongs to a Prism agent."""
-    return is_entered() or bool(os.environ.get("PRISM_AGENT_SOCKET"))

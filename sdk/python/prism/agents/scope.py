@@ -7,6 +7,7 @@ Journals outlive SDK versions, so this format must not change.
 
 from __future__ import annotations
 
+import os
 import sys
 import threading
 from collections.abc import Callable
@@ -241,6 +242,11 @@ def thread_root(thread: threading.Thread) -> Scope | None:
 def is_entered() -> bool:
     """Return whether the calling code runs inside a scope."""
     return _CURRENT.get() is not None
+
+
+def in_agent() -> bool:
+    """Return whether the calling code belongs to an agent, which may not have connected yet."""
+    return is_entered() or bool(os.environ.get("PRISM_AGENT_SOCKET"))
 
 
 def known_scope() -> Scope | None:

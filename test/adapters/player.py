@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import functools
 import json
 import os
+import ssl
 import unittest
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 import programs
 from driver import Driver
@@ -17,6 +20,8 @@ Json = dict[str, Any]
 _PROGRAMS = {"actor": programs.actor, "loop": programs.loop}
 
 
+# Each process creates an HTTP client, and loading its certificates would take half of the suite's time.
+@mock.patch("ssl.create_default_context", functools.cache(ssl.create_default_context))
 def play_all(test: unittest.TestCase, driver: Driver) -> None:
     """Play each case with each of its programs, as a subtest."""
     cases = json.loads(Path(__file__).with_name("cases.json").read_text())

@@ -19,7 +19,8 @@ from test_runner import Case
 import prism
 from prism.langgraph import PrismSaver, invoke
 
-REPLY_BYTES, TURNS = 10_000, 40
+# These turns fill one page of old checkpoints and several segments.
+REPLY_BYTES, TURNS = 15_000, 20
 
 
 def talk(_):

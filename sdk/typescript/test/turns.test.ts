@@ -72,6 +72,19 @@ test("a method keeps its changes when it fails, and its steps still park the age
   assert.deepEqual([await main.wait(), main.reason], ["PARKED", "attempts_exhausted"]);
 });
 
+test("an actor whose first turn is skipped continues from its initial state", async (context) => {
+  const main = newRunner(context).start(notes);
+  main.send("down", { subject: "fail" });
+  assert.equal(await main.wait(), "PARKED");
+  const post = context.mock.method(Run.prototype, "post");
+  await main.resume({ skipTurn: true });
+  const started = await post.mock.calls.find(({ arguments: [call] }) => call === "start")?.result;
+  assert.deepEqual(JSON.parse(started?.text ?? "").stashes.calls, { number: 1, state: {} });
+  assert.equal(await main.call("onMessage", "one"), 1);
+  await main.replay();
+  assert.deepEqual(await main.call("items"), ["one"]);
+});
+
 test("a method's caller does not wait for the work that the method left running", async (context) => {
   const slow = step("slow", () => approval("Continue?"));
   const main = newRunner(context).start(actor("main", { init: () => ({}), methods: { start: () => (void slow(), "started") } }));

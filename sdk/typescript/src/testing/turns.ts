@@ -15,7 +15,7 @@ export interface StashRequest extends StashFields {
 
 export function stash(world: World, agent: AgentRecord, { fiber, number, state = null, changes, turn, keep }: StashRequest): void {
   const [prefix, kept] = [fiber && `${fiber}/`, new Set(keep)];
-  const next = changes?.reduce(changed, agent.stashes.get(fiber)?.state ?? null) ?? state;
+  const next = changes?.reduce(changed, agent.stashes.get(fiber)?.state ?? {}) ?? state;
   if (Buffer.byteLength(JSON.stringify(next)) > VALUE_BYTES_MAX) throw new Refusal("too_large", "a state can have at most 16 MiB");
   if (turn) endTurn(world, agent, prefix, number, turn);
   for (const step of agent.steps.values()) {

@@ -84,6 +84,10 @@ impl AgentTable {
                 agent.pause.is_some() || agent.budget_reached().is_none(),
                 "exceeds its budget without a pause",
             ),
+            (
+                agent.pending_upgrade().is_none() || agent.defers_upgrade(),
+                "an upgrade waits for nothing",
+            ),
         ])
     }
 

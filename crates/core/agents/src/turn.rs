@@ -21,6 +21,9 @@ pub struct AgentTurns {
     /// Set once the program has read that message.
     #[serde(rename = "o", default, skip_serializing_if = "is_default")]
     pub open: Option<OpenTurn>,
+    /// Whether the program has requested a message outside a turn since it last requested a turn.
+    #[serde(rename = "x", default, skip_serializing_if = "is_default")]
+    pub reads_outside: bool,
     /// The number of the last finished turn.
     #[serde(rename = "n", default, skip_serializing_if = "is_default")]
     pub last: u64,
@@ -65,7 +68,7 @@ pub struct PendingUpgrade {
 pub struct TurnRecord {
     /// The message that started it, which also names the agent.
     pub message: Arc<MessageRecord>,
-    /// The number of the stash that ended it.
+    /// The number of the stash that ended it, unless an earlier turn has that number.
     pub number: u64,
     /// Its place among the outcomes of the agent's steps.
     pub sequence: u64,
@@ -128,11 +131,14 @@ impl AgentRecord {
         self.turns.as_ref()?.open
     }
 
+    /// Whether the program reads its messages as turns.
+    pub(crate) fn uses_turns(&self) -> bool {
+        self.turns.as_ref().is_some_and(|it| !it.reads_outside)
+    }
+
     /// Whether the program uses turns, and has none in progress.
     pub(crate) fn is_between_turns(&self) -> bool {
-        self.turns
-            .as_ref()
-            .is_some_and(|turns| turns.open.is_none())
+        self.uses_turns() && self.open_turn().is_none()
     }
 
     /// The upgrade that waits for the end of the open turn.
@@ -179,9 +185,13 @@ impl AgentTable {
                     .turn_archives(agent)
                     .all(|archive| archive.last_message < message)
         });
+        let is_unread = |step: &Arc<StepRecord>| {
+            step.undelivered && step.message().is_some_and(|it| it.id == message)
+        };
         is_unknown
             || self.messages.contains_key(&(agent, message))
             || self.turn_message(agent).is_some_and(|it| it.id == message)
+            || self.steps(agent).any(is_unread)
     }
 
     /// The message of an agent's open turn.

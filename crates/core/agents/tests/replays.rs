@@ -467,6 +467,14 @@ fn upgraded_loop() -> Checked {
     c.upgraded()
 }
 
+fn skip_added(id: AgentId) -> C {
+    let skip = Resume {
+        skip_added: true,
+        ..Resume::default()
+    };
+    C::Resume(id, Box::new(skip))
+}
+
 fn loop_receive(number: usize) -> P {
     let name = format!("receive#{number}");
     begin_with(&name, receive(None), |it| {
@@ -490,11 +498,7 @@ fn a_skipped_step_runs_only_for_new_messages() {
     let mut c = upgraded_loop();
     c.call(loop_receive(0));
     assert!(c.parks(request("sms#0")));
-    let skip = Resume {
-        skip_added: true,
-        ..Resume::default()
-    };
-    c.w.run(C::Resume(c.a, Box::new(skip)));
+    c.w.run(skip_added(c.a));
     c.w.run(send("a", "1"));
     let mut c = c.restarted();
     let states = [0, 1, 2].map(|at| {
@@ -511,4 +515,34 @@ fn a_skipped_step_runs_only_for_new_messages() {
             StepState::Running
         ]
     );
+}
+
+#[test]
+fn a_second_added_step_parks_although_the_skipped_one_is_the_newest() {
+    let mut c = recorded(&[]);
+    for at in 0..2 {
+        c.w.run(send("a", "1"));
+        c.call(loop_receive(at));
+    }
+    let mut c = c.upgraded();
+    c.w.advance(Millis(1));
+    c.call(loop_receive(0));
+    assert!(c.parks(request("sms#0")));
+    c.w.run(skip_added(c.a));
+    // The first run records the skipped step, and the second replays it.
+    for _ in 0..2 {
+        c = c.restarted();
+        c.call(loop_receive(0));
+        c.call(request("sms#0"));
+        assert!(c.holds(request("audit#0")));
+    }
+}
+
+#[test]
+fn a_new_leader_does_not_admit_an_added_step() {
+    let mut c = upgraded_loop();
+    c.call(loop_receive(0));
+    let mut c = c.with_new_leader();
+    assert!(c.holds(request("sms#0")));
+    assert!(c.w.must_stop(c.a));
 }

@@ -190,3 +190,35 @@ fn a_failed_agent_keeps_messages_and_refuses_calls() {
     w.run(C::Cancel(a));
     assert_eq!(w.rejects(send("a", "1")).reason, Reason::WrongState);
 }
+
+#[test]
+fn skipping_a_turn_gives_back_a_message_that_it_had_not_read() {
+    let (mut w, a) = in_turn();
+    w.act(a, "calls/inner", receive(None));
+    w.end(a, crash());
+    w.run(send("a", "1"));
+    let Some(StepResult::Message(message)) = &w.table.step(a, "calls/inner").unwrap().result else {
+        panic!("the step has no message");
+    };
+    let message = message.id;
+    assert!(w.table.awaits_turn(a, message));
+    w.run(skip_turn(a));
+    w.start(a);
+    w.begin_turn(a);
+    assert_eq!(w.table.turn_message(a).unwrap().id, message);
+}
+
+#[test]
+fn turns_keep_counting_in_another_fiber() {
+    let (mut w, a) = in_turn();
+    w.end_turn(a, done());
+    w.run(send("a", "1"));
+    w.call(
+        a,
+        begin_with("other/receive", receive(None), |it| it.options.turn = true),
+    );
+    let mut stash = new_stash("other", 1);
+    stash.turn = Some(done());
+    w.call(a, P::Stash(stash));
+    assert_eq!(w.outcomes(a), [(1, true), (2, true)]);
+}

@@ -61,7 +61,7 @@ impl HostedRun {
             secrets: Some(self.secrets_for(call)),
         };
         let reply = self.leader.call(request).await?;
-        Ok(self.learn_secrets(reply))
+        self.learn_secrets(reply)
     }
 
     /// Resends until the leader answers. The run's lease bounds the wait.

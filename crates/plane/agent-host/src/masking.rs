@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 
 use prism_api::agent::{AgentCall, Json, SecretMask, turns_unsupported};
 use prism_protocol::{HostCall, HostReply, RedactedBytes};
-use prism_types::Rejection;
+use prism_types::{Reason, Rejection};
 
 use crate::run::HostedRun;
 
@@ -46,12 +46,23 @@ impl HostedRun {
     }
 
     /// Masks the secrets in a reply from now on.
-    pub fn learn_secrets(&self, reply: HostReply) -> HostReply {
+    pub fn learn_secrets(&self, reply: HostReply) -> Result<HostReply, Rejection> {
         let HostReply::Unmasked(reply, secrets) = reply else {
-            return reply;
+            return Ok(reply);
         };
         let mut mask = self.mask.lock();
-        *mask = Arc::new(mask.with(secrets.iter().map(|it| it.0.to_vec())));
-        HostReply::Program(reply)
+        let mut new = Vec::from_iter(secrets.iter().map(|it| it.0.to_vec()));
+        let known = mask.patterns();
+        new.retain(|secret| !known.contains(secret));
+        for secret in &new {
+            // The leader repeats the reply if the call is sent again.
+            self.config.sandbox.add_secret(secret).map_err(|e| {
+                Rejection::retryable(Reason::Internal, format!("could not mask a secret: {e}"))
+            })?;
+        }
+        if !new.is_empty() {
+            *mask = Arc::new(mask.with(new));
+        }
+        Ok(HostReply::Program(reply))
     }
 }

@@ -62,6 +62,9 @@ pub trait RunSandbox: Send + Sync {
     /// The byte strings to mask: the run's secrets and their escaped forms. Read once.
     fn secret_patterns(&self) -> Vec<Vec<u8>>;
 
+    /// Masks one more secret in the run's output, and in the patterns that a later daemon reads.
+    fn add_secret(&self, secret: &[u8]) -> std::io::Result<()>;
+
     /// Starts a command. The host starts each ID at most once, even across daemon restarts.
     fn start_command(&self, command: SandboxCommand) -> BoxFuture<'_, Result<(), Rejection>>;
 

@@ -7,13 +7,13 @@ use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 
 use prism_agents::Digest;
+use prism_api::agent::SecretMask;
 use prism_api::agent::StreamBody;
 use prism_fs::{AtomicWrite, Durability};
 use prism_protocol::StreamWriter;
 use prism_types::{Id, Reason, Rejection};
 
 use crate::run::io_error;
-use prism_api::agent::SecretMask;
 
 /// The attempt and the visible length, as little-endian 32-bit numbers.
 const HEADER: u64 = 8;

@@ -68,6 +68,18 @@ async fn a_leader_that_encrypts_gets_the_result_unchanged_with_the_secrets() {
 }
 
 #[tokio::test]
+async fn the_sandbox_learns_a_replaced_secret_that_the_program_reads_back() {
+    let run = TestRun::start(None).await;
+    let secrets =
+        [&b"secret"[..], b"replaced"].map(|it| prism_protocol::RedactedBytes(it.to_vec().into()));
+    let reply = Box::new(prism_api::agent::AgentReply::Done);
+    run.leader
+        .set_outage(Some(Ok(HostReply::Unmasked(reply, secrets.into()))));
+    run.call("wait", r#"{"steps":["a"]}"#).await;
+    assert_eq!(*run.sandbox.added_secrets.borrow(), [b"replaced"]);
+}
+
+#[tokio::test]
 async fn an_older_leader_gets_no_turn_that_it_would_ignore() {
     let run = TestRun::start(None).await;
     let reply = run

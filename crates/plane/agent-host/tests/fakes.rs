@@ -145,6 +145,7 @@ pub struct FakeSandbox {
     pub is_short_of_memory: AtomicBool,
     pub starts: watch::Sender<u32>,
     pub end_commands: CancellationToken,
+    pub added_secrets: watch::Sender<Vec<Vec<u8>>>,
 }
 
 impl RunSandbox for FakeSandbox {
@@ -171,6 +172,12 @@ impl RunSandbox for FakeSandbox {
 
     fn secret_patterns(&self) -> Vec<Vec<u8>> {
         vec![b"secret".to_vec()]
+    }
+
+    fn add_secret(&self, secret: &[u8]) -> std::io::Result<()> {
+        self.added_secrets
+            .send_modify(|all| all.push(secret.to_vec()));
+        Ok(())
     }
 
     fn start_command(&self, command: SandboxCommand) -> BoxFuture<'_, Result<(), Rejection>> {

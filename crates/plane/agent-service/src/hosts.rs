@@ -69,7 +69,10 @@ impl AgentService {
             )?;
             self.charge_directory(caller, &namespace, version).await?;
         }
-        let patterns = request.secrets.iter().flatten().map(|it| it.0.to_vec());
+        // With an older data format, the host has masked the values.
+        let can_seal = self.supports_turns().await;
+        let patterns = request.secrets.iter().flatten().filter(|_| can_seal);
+        let patterns = patterns.map(|it| it.0.to_vec());
         let secrets = Arc::new(CallSecrets {
             mask: SecretMask::new(patterns.collect()),
             ..CallSecrets::default()

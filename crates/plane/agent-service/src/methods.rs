@@ -34,7 +34,8 @@ impl PayloadStore<'_> {
                 }
             }
         }
-        self.store(&json).await.map(Some)
+        // The leader reads the schemas without a run, so they must not be masked.
+        Self { run: None, ..self }.store(&json).await.map(Some)
     }
 }
 

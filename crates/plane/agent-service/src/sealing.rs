@@ -39,8 +39,8 @@ pub(crate) struct SealingKeys {
 }
 
 impl AgentService {
-    /// Returns one line of text.
-    pub(crate) async fn seal(&self, agent: AgentId, value: &[u8]) -> Result<String> {
+    /// Encrypts bytes into one line of text.
+    pub(crate) async fn encrypt(&self, agent: AgentId, value: &[u8]) -> Result<String> {
         let adopt = async || {
             let key = self.control.sealing_key().await?;
             self.propose(AgentCommand::UseSealingKey(key.id())).await?;
@@ -50,7 +50,7 @@ impl AgentService {
         Ok(BASE64.encode(key.seal_repeatably(SCOPE, &agent.to_string(), value)))
     }
 
-    async fn unseal(&self, agent: AgentId, line: &str) -> Result<Vec<u8>> {
+    async fn decrypt(&self, agent: AgentId, line: &str) -> Result<Vec<u8>> {
         let sealed = BASE64.decode(line).map_err(internal)?;
         let id = key_id(&sealed).unwrap_or_default();
         let known = self.keys.by_id.lock().get(&id).cloned();
@@ -76,7 +76,7 @@ impl AgentService {
         revealed: &RevealedSecrets,
     ) -> Result<Json> {
         let parts: MaskedParts =
-            named::decode(&self.unseal(agent, line).await?).map_err(internal)?;
+            named::decode(&self.decrypt(agent, line).await?).map_err(internal)?;
         let original = parts.restore(masked).ok_or_else(damaged)?;
         revealed.0.lock().extend(parts.secrets);
         Ok(original)
@@ -93,7 +93,7 @@ impl PayloadStore<'_> {
             return Ok(None);
         };
         let parts = named::append(&parts, Vec::new()).map_err(internal)?;
-        Ok(Some((self.service.seal(agent, &parts).await?, masked)))
+        Ok(Some((self.service.encrypt(agent, &parts).await?, masked)))
     }
 
     /// The error of a program's own step.

@@ -29,7 +29,8 @@ impl AgentService {
             .await
     }
 
-    pub(crate) async fn supports_turns(&self) -> bool {
+    /// Whether the data format can store turns, skipped steps and encrypted values.
+    pub async fn supports_turns(&self) -> bool {
         self.supports(&self.turns_supported, has_turn_format).await
     }
 

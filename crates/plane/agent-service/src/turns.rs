@@ -24,11 +24,30 @@ pub enum TurnSelector {
     Number(u64),
     /// The turn of this message.
     Message(u64),
-    /// The turns with a higher sequence number.
+    /// The turns with a higher sequence number, for a feed. They may lack values and steps.
     Since(u64),
 }
 
+/// How much of a turn a view holds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum TurnDetail {
+    /// No values and no steps.
+    Outline,
+    /// The values up to a size.
+    Bounded,
+    /// Also a message and a result of any size.
+    Whole,
+}
+
 impl TurnSelector {
+    fn detail(self) -> TurnDetail {
+        match self {
+            Self::Since(_) => TurnDetail::Outline,
+            Self::Before(_) => TurnDetail::Bounded,
+            Self::Number(_) | Self::Message(_) => TurnDetail::Whole,
+        }
+    }
+
     fn matches(self, number: u64, message: u64, sequence: u64) -> bool {
         match self {
             Self::Before(end) => number < end,
@@ -67,11 +86,12 @@ impl AgentService {
             ))
         };
         let (namespace, recent, mut archives) = self.control.read(read).await?;
-        let is_single = matches!(selector, TurnSelector::Number(_) | TurnSelector::Message(_));
+        let detail = selector.detail();
+        let is_single = detail == TurnDetail::Whole;
         let limit = if is_single { 1 } else { limit };
         let mut found = Vec::new();
         for turn in recent.iter().rev().take(limit) {
-            found.push(self.payloads(&namespace).turn_view(turn, is_single).await?);
+            found.push(self.payloads(&namespace).turn_view(turn, detail).await?);
         }
         if is_single {
             archives.reverse(); // The oldest candidate usually has the message.
@@ -79,12 +99,11 @@ impl AgentService {
         while found.len() < limit
             && let Some(archive) = archives.pop()
         {
-            let turns = self
-                .read_turns(&namespace, &archive)
-                .await?
-                .into_iter()
-                .rev();
-            found.extend(turns.filter(|it| {
+            let turns = match self.read_turns(&namespace, &archive).await {
+                Err(error) if detail == TurnDetail::Outline && is_lost(&error) => continue,
+                turns => turns?,
+            };
+            found.extend(turns.into_iter().rev().filter(|it| {
                 let message = it.message.parse().unwrap_or_default();
                 selector.matches(it.number, message, it.sequence)
             }));
@@ -109,12 +128,16 @@ impl AgentService {
 }
 
 impl PayloadStore<'_> {
-    /// With `is_whole`, the view has a message and a result of any size.
-    pub(crate) async fn turn_view(self, turn: &TurnRecord, is_whole: bool) -> Result<TurnView> {
+    pub(crate) async fn turn_view(self, turn: &TurnRecord, detail: TurnDetail) -> Result<TurnView> {
+        let is_shown = |size: u64| match detail {
+            TurnDetail::Outline => false,
+            TurnDetail::Bounded => size <= VALUE_BYTES_MAX,
+            TurnDetail::Whole => true,
+        };
         let [body, result] = [Some(&turn.message.body), turn.outcome.as_ref().ok()]
-            .map(|payload| payload.filter(|it| is_whole || it.size() <= VALUE_BYTES_MAX));
+            .map(|payload| payload.filter(|it| is_shown(it.size())));
         let mut steps = Vec::new();
-        for step in &turn.steps {
+        for step in turn.steps.iter().filter(|_| detail != TurnDetail::Outline) {
             let result = step.result.as_ref();
             let result = match result
                 .filter(|it| it.payload().is_none_or(|it| it.size() <= STEP_BYTES_MAX))
@@ -151,7 +174,11 @@ impl PayloadStore<'_> {
 /// One lost value must not hide an agent's other turns, or keep them in memory.
 fn or_lost(loaded: Result<Option<Json>>) -> Result<Option<Json>> {
     match loaded {
-        Err(error) if error.reason == Reason::Lost && !error.retryable => Ok(None),
+        Err(error) if is_lost(&error) => Ok(None),
         other => other,
     }
+}
+
+fn is_lost(error: &Rejection) -> bool {
+    error.reason == Reason::Lost && !error.retryable
 }

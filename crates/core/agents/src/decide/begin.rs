@@ -101,6 +101,9 @@ impl Draft<'_> {
             self.conclude(&mut step, Ok(result));
             return Ok(self.deliver(step));
         }
+        if step.kind == StepKind::Receive && !begin.options.turn {
+            self.note_plain_receive(id);
+        }
         if begin.replay.inserted {
             self.warn_of_insertion(id, name);
         }

@@ -69,7 +69,7 @@ impl Draft<'_> {
     pub fn block(&mut self, step: &mut StepRecord, reason: AgentReason) {
         if self.is_in_skipped_turn(step) {
             if !step.state.is_finished() {
-                self.end_early(step, super::turns::skipped_error());
+                self.end_early(step, super::skipped_turns::skipped_error());
             }
             return;
         }

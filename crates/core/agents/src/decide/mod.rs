@@ -26,6 +26,7 @@ mod restored;
 mod resume;
 mod rollout;
 mod runs;
+mod skipped_turns;
 mod timers;
 mod turns;
 mod type_schedule;

@@ -62,7 +62,7 @@ impl Draft<'_> {
         let member = *member;
         // An actor also waits after a turn that failed.
         let has_worked = agent.phase == AgentPhase::Completed
-            || (agent.phase == AgentPhase::Waiting && agent.turns.is_none())
+            || (agent.phase == AgentPhase::Waiting && !agent.uses_turns())
             || self.ended_turn == Some((id, true));
         let has_stopped = agent.program_fault().is_some() && old.program_fault().is_none();
         let has_failed = (has_stopped && !is_loss) || agent.failed_starts >= TRIAL_CRASHES;

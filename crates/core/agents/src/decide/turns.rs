@@ -1,4 +1,4 @@
-//! Begins, ends, skips and archives turns, and applies the upgrades that wait for them.
+//! Begins, ends and archives turns, and applies the upgrades that wait for them.
 
 use std::sync::Arc;
 
@@ -9,8 +9,8 @@ use super::journal::{fiber_prefix, with_prefix};
 use super::{Draft, Result, reject};
 use crate::limits::{TURN_STEPS_KEPT, TURNS_KEPT};
 use crate::{
-    AgentTurns, NewStash, OpenTurn, Payload, Record, RecordKey, StepError, StepRecord, Text,
-    TurnArchive, TurnRecord,
+    AgentTurns, NewStash, OpenTurn, Payload, Record, RecordKey, StepRecord, Text, TurnArchive,
+    TurnRecord,
 };
 
 impl Draft<'_> {
@@ -18,7 +18,7 @@ impl Draft<'_> {
         self.update(id, |agent| edit(agent.turns.get_or_insert_default()));
     }
 
-    fn turn_receive(&self, id: AgentId) -> Option<&Text> {
+    pub fn turn_receive(&self, id: AgentId) -> Option<&Text> {
         self.agent(id).turns.as_ref()?.receive.as_ref()
     }
 
@@ -27,7 +27,15 @@ impl Draft<'_> {
         if self.turn_receive(id) != Some(receive) {
             self.update_turns(id, |turns| {
                 (turns.receive, turns.open) = (Some(receive.clone()), None);
+                turns.reads_outside = false;
             });
+        }
+    }
+
+    /// Notes a new `receive` step that starts no turn, as after an upgrade to a loop.
+    pub fn note_plain_receive(&mut self, id: AgentId) {
+        if self.agent(id).is_between_turns() {
+            self.update_turns(id, |turns| turns.reads_outside = true);
         }
     }
 
@@ -74,6 +82,7 @@ impl Draft<'_> {
         let Some(message) = receive.message().cloned() else {
             return reject(Reason::WrongState, "the turn's message was given back");
         };
+        let last = agent.turns.as_ref().map_or(0, |turns| turns.last);
         let (version, usage) = (
             agent.membership.as_ref().map(|member| member.version),
             agent.usage.minus(open.usage),
@@ -90,7 +99,8 @@ impl Draft<'_> {
         }
         let record = TurnRecord {
             message,
-            number: stash.number,
+            // The stashes of another fiber start at 1 again.
+            number: stash.number.max(last + 1),
             sequence: self.next_sequence(id),
             outcome: bounded(outcome).and(outcome.clone()),
             started: open.started,
@@ -109,77 +119,6 @@ impl Draft<'_> {
         });
         self.put(Record::Turn(Arc::new(record)));
         Ok(())
-    }
-
-    /// Replaces the process, and marks the turn to fail then. Its steps may be archived until that time.
-    pub fn skip_turn(&mut self, id: AgentId) -> Result<()> {
-        let agent = self.agent(id);
-        let Some(open) = agent.open_turn() else {
-            let message = format!("agent {} has no turn in progress", agent.name);
-            return reject(Reason::WrongState, message);
-        };
-        let skipped = true;
-        self.update_turns(id, |turns| turns.open = Some(OpenTurn { skipped, ..open }));
-        self.update_run(id, |run| run.replace = true);
-        let prefix = fiber_prefix(&self.turn_fiber(id));
-        for mut step in self.open_steps(id) {
-            if step.name.starts_with(&prefix) && step.blocked.take().is_some() {
-                self.abandon_step(step);
-            }
-        }
-        self.unpark(id);
-        Ok(())
-    }
-
-    fn turn_fiber(&self, id: AgentId) -> Text {
-        let name = self.turn_receive(id).and_then(|name| name.rsplit_once('/'));
-        name.map_or("", |(fiber, _)| fiber).into()
-    }
-
-    /// Whether the step belongs to a turn that an operator has skipped, and so needs no decision.
-    pub fn is_in_skipped_turn(&self, step: &StepRecord) -> bool {
-        let turn = self.agent(step.agent).open_turn();
-        turn.is_some_and(|turn| turn.skipped)
-            && step
-                .name
-                .starts_with(&fiber_prefix(&self.turn_fiber(step.agent)))
-    }
-
-    fn abandon_step(&mut self, mut step: StepRecord) {
-        if !step.state.is_finished() {
-            self.end_early(&mut step, skipped_error());
-        }
-        step.undelivered = false;
-        self.put_step(step);
-    }
-
-    /// Fails a skipped turn with the state that it began with. The journal must be in memory.
-    pub fn end_skipped_turn(&mut self, id: AgentId) {
-        let Some(open) = self.agent(id).open_turn().filter(|turn| turn.skipped) else {
-            return;
-        };
-        let (table, fiber) = (self.table, self.turn_fiber(id));
-        let old = table.stashes.get(&(id, fiber.clone()));
-        let number = old.map_or(0, |stash| stash.number);
-        for step in with_prefix(&table.steps, id, &fiber_prefix(&fiber)) {
-            // Actions that earlier turns started continue.
-            if step.started >= open.started {
-                self.abandon_step(StepRecord::clone(step));
-            }
-        }
-        let stash = NewStash {
-            fiber,
-            number: number + 1,
-            state: old.map_or_else(|| Payload::of("{}"), |stash| stash.state.clone()),
-            changes: old.map(|stash| stash.changes.clone()).unwrap_or_default(),
-            request: 0,
-            keep: Vec::new(),
-            turn: Some(Err(skipped_error())),
-            directory: None,
-        };
-        if self.stash(id, &stash).is_err() {
-            self.update_turns(id, |turns| turns.open = None);
-        }
     }
 
     /// Applies the upgrades of the touched agents whose turn no longer holds them back.
@@ -207,8 +146,4 @@ impl Draft<'_> {
         self.put(Record::TurnArchive(archive.clone()));
         Ok(())
     }
-}
-
-pub(super) fn skipped_error() -> StepError {
-    StepError::new(Reason::StepFailed, "an operator skipped the turn")
 }

@@ -117,7 +117,7 @@ impl ReplayTracker {
             && let ProgramCall::Begin(begin) = &mut *call
         {
             let labels = labels(&begin.name);
-            let mut all = self.skipped.iter();
+            let mut all = self.skipped.iter().filter(|_| !self.partial);
             begin.replay.skipped = all.find(|it| *it.labels == labels).cloned();
             return begin.replay.skipped.is_some();
         }
@@ -167,7 +167,7 @@ impl ReplayTracker {
 
     /// Returns the `receive` before which the call would add a step to a finished iteration.
     fn added_before(&self, call: &ProgramCall) -> Option<&ExpectedStep> {
-        effect_name(call).and_then(|_| self.unvisited.next_receive())
+        effect_name(call).and_then(|_| self.unvisited.next_receive(self.partial))
     }
 
     /// Returns the step that a similar call replaced earlier in the replay.

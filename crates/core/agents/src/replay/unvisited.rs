@@ -54,6 +54,8 @@ pub(super) struct UnvisitedSteps {
     insertions: BTreeMap<(Group, Group), Insertion>,
     /// The position of the latest `receive` whose message the run has replayed.
     last_message: Option<usize>,
+    /// The furthest position that the run has replayed among the steps of each program version.
+    furthest: BTreeMap<u32, usize>,
 }
 
 /// Returns the label of `LABEL:DIGEST@STASH#REPEAT`, whose other parts are optional.
@@ -136,7 +138,20 @@ impl UnvisitedSteps {
 
     /// Returns a step that the replay must still reach: one at the end of the history, or else the first strict step.
     pub fn ahead(&self) -> Option<&ExpectedStep> {
-        self.first(Group::Last).or_else(|| self.first_strict())
+        self.first(Group::Last)
+            .or_else(|| self.first_strict())
+            .or_else(|| self.last_unreached_receive())
+    }
+
+    /// The newest step may be one that an earlier run inserted into an old iteration. Replaying it
+    /// does not mean that the later iterations are over.
+    fn last_unreached_receive(&self) -> Option<&ExpectedStep> {
+        let receives = (Group::Receive, self.last_message?)..(Group::Receive, usize::MAX);
+        let (_, at) = self.groups.range(receives).next_back()?;
+        self.steps.get(at).filter(|it| {
+            let mark = it.step.replay;
+            mark.rule == ReplayRule::Required && self.furthest.get(&mark.epoch) < Some(at)
+        })
     }
 
     /// Whether the run has reached the end of the history. Steps that an upgrade removed may remain.
@@ -174,6 +189,8 @@ impl UnvisitedSteps {
         for group in groups(&expected) {
             self.groups.remove(&(group, at));
         }
+        let furthest = self.furthest.entry(expected.step.replay.epoch).or_default();
+        *furthest = at.max(*furthest);
         if expected.step.message().is_some() {
             self.last_message = self.last_message.max(Some(at));
         }
@@ -232,8 +249,12 @@ impl UnvisitedSteps {
     }
 
     /// Returns the next recorded `receive` if the run is between two, and so in a finished iteration.
-    pub fn next_receive(&self) -> Option<&ExpectedStep> {
-        let after = (Group::Receive, self.last_message?);
+    /// With `is_partial`, the run may have replayed messages that this index has not seen.
+    pub fn next_receive(&self, is_partial: bool) -> Option<&ExpectedStep> {
+        let after = (
+            Group::Receive,
+            self.last_message.or(is_partial.then_some(0))?,
+        );
         let (_, at) = self
             .groups
             .range(after..(Group::Receive, usize::MAX))

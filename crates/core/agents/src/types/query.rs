@@ -137,7 +137,7 @@ impl AgentTable {
         let mut plan = RolloutPlan::default();
         for agent in self.below_type(of, &of.prefix()) {
             let target = of.target_for(agent);
-            let replays = agent.turns.is_none() && agent.journal_steps() > 1;
+            let replays = !agent.uses_turns() && agent.journal_steps() > 1;
             plan.replaying += u64::from(target.is_some() && replays);
             match target {
                 None => plan.unchanged += u64::from(agent.membership.is_some()),

@@ -8,6 +8,7 @@ use prism_state::State;
 use prism_types::{AgentId, Millis, Reason};
 
 use crate::service::{find, internal};
+use crate::turns::TurnDetail;
 use crate::{AgentService, Result};
 
 /// Turns in one archive.
@@ -43,7 +44,10 @@ pub(super) async fn archive(service: &AgentService, id: AgentId) -> Result<()> {
     };
     let mut bytes = 0;
     for turn in &turns {
-        let view = service.payloads(&namespace).turn_view(turn, false).await?;
+        let view = service
+            .payloads(&namespace)
+            .turn_view(turn, TurnDetail::Bounded)
+            .await?;
         bytes += Json::of(&view).as_str().len();
         views.push(view);
         if bytes > BYTES_MAX {

@@ -94,7 +94,8 @@ pub(super) async fn release(
         let command_logs = shared.config.data_dir.join("logs").join(id.to_string());
         let _may_have_no_output = tokio::fs::remove_dir_all(command_logs).await;
     }
-    if !record.spec.attached.secrets.is_empty() {
+    // An agent's state may hold a secret that its program no longer gets.
+    if !record.spec.attached.secrets.is_empty() || record.spec.agent.is_some() {
         let redactor = Redactor::for_owner(&shared.config, id.0);
         let logs = log_target(&shared.config, super::log_owner(id, &record.spec), MAIN_LOG).dir;
         if let Err(e) = blocking(&shared, move |_| redactor.redact_files(&logs)).await? {

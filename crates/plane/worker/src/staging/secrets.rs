@@ -104,6 +104,14 @@ pub(crate) fn values(config: &Config, owner: Id) -> Vec<Vec<u8>> {
         .collect()
 }
 
+/// Adds a value to those that [`values`] returns.
+pub(crate) fn add_value(config: &Config, owner: Id, value: &[u8]) -> io::Result<()> {
+    let dir = dir(config, owner);
+    ensure_private_dir(&dir)?;
+    let digest = prism_objects::sha256_of(value)?.0;
+    replace(&dir.join("given").join(digest), value)
+}
+
 /// Reads a secret as text for a variable or header, without trailing newlines or a byte order mark.
 fn text(config: &Config, owner: Id, name: &str) -> io::Result<String> {
     let text = String::from_utf8(fs::read(dir(config, owner).join("values").join(name))?)
@@ -236,8 +244,7 @@ pub(super) fn stage(
         };
         replace(&dir.join("values").join(&secret.name), &value)?;
         // Keep every version for redaction, because running tasks may have an earlier value.
-        let digest = prism_objects::sha256_of(&value[..])?.0;
-        replace(&dir.join("given").join(digest), &value)?;
+        add_value(config, owner, &value)?;
         if let Some(at) = &secret.file {
             let path = dir.join("files").join(n.to_string());
             replace(&path, &value)?;

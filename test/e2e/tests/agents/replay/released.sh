@@ -11,11 +11,18 @@ describe() {
         volumes: [{name: shared, at: /outside}], resources: {memory: 512Mi}}" > "$1.yaml"
 }
 waits() { soon has "$1" '[state, instance]' '["WAITING",null]'; }
+waits_or_parks() { test -e "outside/$1.waits" || has "$1" state PARKED; }
+edit() {
+    waits "$1"; agent upgrade "$1.yaml" --env EDITED=1; agent send "$1" go --subject edit
+    # A release that checks replays parks the edited program.
+    soon waits_or_parks "$1"
+    test -e "outside/$1.waits" || agent resume "$1" --accept-divergence
+}
 begin() {
     agent run "$1.yaml" --detach
     case $1 in
         interrupted*) settles "$1" PARKED; return ;;
-        edited*) waits "$1"; agent upgrade "$1.yaml" --env EDITED=1; agent send "$1" go --subject edit ;;
+        edited*) edit "$1" ;;
     esac
     soon test -e "outside/$1.waits" || { agent logs "$1" >&2; false; }
     waits "$1"

@@ -4,7 +4,7 @@ use axum::body::Body;
 use axum::http::Response;
 use prism_agents::{AgentCommand, AgentRecord, Resolution, Resume, Text};
 use prism_api::Op;
-use prism_api::agent::{ResumeBody, parse_body};
+use prism_api::agent::{ResumeBody, parse_body, turns_unsupported};
 
 use super::{find, propose, read, stored_reply};
 use crate::app::App;
@@ -64,6 +64,9 @@ async fn resume(app: &App, request: &ApiRequest, agent: &AgentRecord) -> ApiResu
         return Err(ApiError::invalid(
             "`skip` can only be combined with `result`, and `skip_turn` with no other decision",
         ));
+    }
+    if skip_added && !app.agents.supports_turns().await {
+        return Err(turns_unsupported().into());
     }
     Ok(Resume {
         skip_added,

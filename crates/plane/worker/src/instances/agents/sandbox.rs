@@ -143,6 +143,13 @@ impl RunSandbox for AgentSandbox {
         redactor.unwrap_or_default().0.patterns()
     }
 
+    fn add_secret(&self, secret: &[u8]) -> std::io::Result<()> {
+        let shared = self
+            .worker()
+            .map_err(|e| std::io::Error::other(e.message))?;
+        crate::staging::secrets::add_value(&shared.config, self.id.0, secret)
+    }
+
     fn start_command(&self, command: SandboxCommand) -> BoxFuture<'_, Result<(), Rejection>> {
         Box::pin(async move {
             self.on_thread(move |shared, id| commands::start(shared, id, command))

@@ -1,6 +1,6 @@
 //! `agent send` and `agent call`.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use clap::Args;
 use prism_api::agent::{
@@ -110,6 +110,7 @@ async fn await_turn(
     let mut is_last_look = false;
     loop {
         let request = routes::AgentTurns.at(name).query("message", message);
+        let asked = Instant::now();
         let page = server.request(request.waiting(LONG_POLL)).await?;
         if let Some(answer) = page["items"].get(0) {
             let turn: TurnView = typed(answer)?;
@@ -122,12 +123,15 @@ async fn await_turn(
             );
         }
         let agent = get::view(name, server).await?;
-        let has_read_it = agent.turns.is_none() && agent.mailbox == 0;
+        // The server ends the wait early once no turn can begin with the message, or when it stops.
+        let has_read_it = asked.elapsed() < LONG_POLL / 2;
         let problem = match advice::next_step(&agent) {
             Some(_) => format!("{}; the message stays queued", advice::status(&agent)),
             None if agent.state.is_finished() => advice::status(&agent),
             None if has_read_it && is_last_look => {
-                format!("agent {name} got the message, but has no turns; wait only for an actor")
+                format!(
+                    "agent {name} read the message with `receive`, so it started no turn and has no result"
+                )
             }
             None => {
                 is_last_look = has_read_it;

@@ -1,0 +1,93 @@
+//! Fails a turn that an operator has skipped.
+
+use std::sync::Arc;
+
+use prism_types::{AgentId, Reason};
+
+use super::journal::{fiber_prefix, with_prefix};
+use super::{Draft, Result, reject};
+use crate::{MessageRecord, NewStash, OpenTurn, Payload, StepError, StepRecord, Text};
+
+impl Draft<'_> {
+    /// Replaces the process, and marks the turn to fail then. Its steps may be archived until that time.
+    pub fn skip_turn(&mut self, id: AgentId) -> Result<()> {
+        let agent = self.agent(id);
+        let Some(open) = agent.open_turn() else {
+            let message = format!("agent {} has no turn in progress", agent.name);
+            return reject(Reason::WrongState, message);
+        };
+        let skipped = true;
+        self.update_turns(id, |turns| turns.open = Some(OpenTurn { skipped, ..open }));
+        self.update_run(id, |run| run.replace = true);
+        let prefix = fiber_prefix(&self.turn_fiber(id));
+        let mut unread = Vec::new();
+        for mut step in self.open_steps(id) {
+            if step.name.starts_with(&prefix) && step.blocked.take().is_some() {
+                unread.extend(self.abandon_step(step));
+            }
+        }
+        self.return_messages(unread);
+        self.unpark(id);
+        Ok(())
+    }
+
+    fn turn_fiber(&self, id: AgentId) -> Text {
+        let name = self.turn_receive(id).and_then(|name| name.rsplit_once('/'));
+        name.map_or("", |(fiber, _)| fiber).into()
+    }
+
+    /// Whether the step belongs to a turn that an operator has skipped, and so needs no decision.
+    pub fn is_in_skipped_turn(&self, step: &StepRecord) -> bool {
+        let turn = self.agent(step.agent).open_turn();
+        turn.is_some_and(|turn| turn.skipped)
+            && step
+                .name
+                .starts_with(&fiber_prefix(&self.turn_fiber(step.agent)))
+    }
+
+    /// Returns the step's message if the program has not read it.
+    fn abandon_step(&mut self, mut step: StepRecord) -> Option<Arc<MessageRecord>> {
+        let unread = step.message().filter(|_| step.undelivered).cloned();
+        if !step.state.is_finished() {
+            self.end_early(&mut step, skipped_error());
+        }
+        step.undelivered = false;
+        self.put_step(step);
+        unread
+    }
+
+    /// Fails a skipped turn with the state that it began with. The journal must be in memory.
+    pub fn end_skipped_turn(&mut self, id: AgentId) {
+        let Some(open) = self.agent(id).open_turn().filter(|turn| turn.skipped) else {
+            return;
+        };
+        let (table, fiber) = (self.table, self.turn_fiber(id));
+        let old = table.stashes.get(&(id, fiber.clone()));
+        let number = old.map_or(0, |stash| stash.number);
+        let mut unread = Vec::new();
+        for step in with_prefix(&table.steps, id, &fiber_prefix(&fiber)) {
+            // Actions that earlier turns started continue.
+            if step.started >= open.started {
+                unread.extend(self.abandon_step(StepRecord::clone(step)));
+            }
+        }
+        let stash = NewStash {
+            fiber,
+            number: number + 1,
+            state: old.map_or_else(|| Payload::of("{}"), |stash| stash.state.clone()),
+            changes: old.map(|stash| stash.changes.clone()).unwrap_or_default(),
+            request: 0,
+            keep: Vec::new(),
+            turn: Some(Err(skipped_error())),
+            directory: None,
+        };
+        if self.stash(id, &stash).is_err() {
+            self.update_turns(id, |turns| turns.open = None);
+        }
+        self.return_messages(unread);
+    }
+}
+
+pub(super) fn skipped_error() -> StepError {
+    StepError::new(Reason::StepFailed, "an operator skipped the turn")
+}

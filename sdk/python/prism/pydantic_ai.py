@@ -71,8 +71,8 @@ class PrismDurability(BaseDurabilityCapability[Any]):
 
     After a crash, a model request in progress is retried and a tool call in progress parks the
     agent. A tool's exception goes to the model. An outage of a provider or an MCP server is retried,
-    and a provider's refusal is raised at once. `model_policy` and `tool_policy` change that. Other
-    options go to the base class.
+    and a provider's refusal is raised at once. `model_policy` and `tool_policy` change that. A request
+    with an `MCPServerTool` is repeated only as `tool_policy` allows. Other options go to the base class.
 
     The text of a streamed request goes to its step's stream. With `stream`, every request is streamed,
     and the program gets the events as they arrive. It must use them only for display, because a replay
@@ -122,7 +122,8 @@ class PrismDurability(BaseDurabilityCapability[Any]):
             tool=self._tool_policy,
             resolve_tool=self._policy_of_tool,
         )
-        return StepBackend(self.name, self.default_model_id, config, self._model_policy)
+        hosted_policy = tool_step_policy(self._tool_policy)
+        return StepBackend(self.name, self.default_model_id, config, self._model_policy, hosted_policy)
 
     def _model_stream_event_handler(self) -> Any:
         return relaying(super()._model_stream_event_handler())

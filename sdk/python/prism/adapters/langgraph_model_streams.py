@@ -101,13 +101,11 @@ def install() -> None:
     def hook(native: Callable[..., Any], recorded: Callable[..., Any]) -> Callable[..., Any]:
         @functools.wraps(native)
         def stream(model: BaseChatModel, input: Any, config: Any = None, **options: Any) -> Any:
-            start = functools.partial(native, model, input, config, **options)
             streams = model._should_stream(async_api=recorded is _astream, **{**options, "stream": True})
             if not (streams and (scope := scope_for(model))):
-                return start()
-            return recorded(
-                ModelRequest(scope, model, model._convert_input(input).to_messages(), options), start
-            )
+                return native(model, input, config, **options)
+            request = ModelRequest(scope, model, model._convert_input(input).to_messages(), options)
+            return recorded(request, functools.partial(native, request.sender, input, config, **options))
 
         return stream
 

@@ -15,12 +15,14 @@ from langchain_core.runnables import RunnableWithFallbacks
 from .._dual import block, call_user
 from ..agents.previews import preview
 from ..agents.steps import current_step
+from .hosted_tools import HostedTools, offers_mcp_server
+from .langgraph_clients import without_client_retries
 from .langgraph_scopes import invoked_scope
 from .langgraph_steps import AddedStep, Result, as_callers, enclosing_kind, fingerprint
 from .langgraph_tasks import TaskScope
 from .langgraph_tools import own_policy
 from .langgraph_usage import charge
-from .provider_errors import MODEL_POLICY, is_transient, retry_after
+from .provider_errors import MODEL_POLICY, is_transient, retry_after, tool_step_policy
 
 LABEL = "model.request"
 _HAS_FALLBACK = ContextVar("prism_has_fallback", default=False)
@@ -48,11 +50,22 @@ class ModelRequest:
         self._has_fallback = _HAS_FALLBACK.get()
         # Whether the caller has seen a part of the response, which rules out another attempt.
         self.has_output = False
+        # Whether the latest attempt's error allows another attempt.
+        self._may_repeat = False
+        is_hosted = offers_mcp_server(options) or offers_mcp_server(vars(model))
+        # A provider's tool is a dict without metadata, so it takes the model's policy.
+        self._hosted = HostedTools([tool_step_policy(own_policy(model))] if is_hosted else [])
+        # The model to send the request with.
+        self.sender = without_client_retries(model) if is_hosted and self._is_step() else model
+
+    def _is_step(self) -> bool:
+        scope = self._scope
+        return not scope.attempt or bool(enclosing_kind(scope) and own_policy(self._model) is not False)
 
     async def run(self, function: Callable[[], Any]) -> Result:
         """Call a function that returns a `ChatResult`, unless the journal has its result."""
-        scope, model, attempt = self._scope, self._model, functools.partial(self._attempt, function)
-        if scope.attempt and (not enclosing_kind(scope) or own_policy(model) is False):
+        model, attempt = self._model, functools.partial(self._attempt, function)
+        if not self._is_step():
             return Result(await attempt(), {}, False)
         parts = [(it.type, it.content, getattr(it, "tool_calls", None)) for it in self._messages]
         name = getattr(model, "model_name", None) or getattr(model, "model", None)
@@ -66,21 +79,29 @@ class ModelRequest:
         return result
 
     def _step(self, identity: str, rest: str) -> AddedStep:
-        policy = {**MODEL_POLICY, "on_exhausted": "raise", **own_policy(self._model)}
+        policy = {
+            **MODEL_POLICY,
+            "on_exhausted": "raise",
+            **own_policy(self._model),
+            **self._hosted.crash_policy(),
+        }
         policy["preview"] = preview({"prompt": self._messages[-1].content} if self._messages else {})
         step = AddedStep(self._scope, "model", LABEL, identity, policy)
         step.notes["request"] = rest
-        step.defers = lambda error: is_transient(error) and (self._has_fallback or self.has_output)
-        step.retries = lambda error: is_transient(error) and not step.defers(error)
+        step.has_hosted_tools = bool(self._hosted)
+        step.defers = lambda error: self._may_repeat and (self._has_fallback or self.has_output)
+        step.retries = lambda error: self._may_repeat and not step.defers(error)
         return step
 
     async def _attempt(self, function: Callable[[], Any]) -> Any:
-        attempt = current_step()
+        attempt, self._may_repeat = current_step(), False
         try:
             result = await call_user(function)
         except Exception as error:
             if is_transient(error):
                 attempt.retry_after = retry_after(error)
+                # After any output, even a rate limit may follow a hosted tool's call.
+                self._may_repeat = self._hosted.allow_retry(error) and not (self._hosted and self.has_output)
             raise
         # Each alternative of one response reports the usage of all.
         for generation in result.generations[:1]:
@@ -116,16 +137,18 @@ def install() -> None:
     with_fallbacks, with_fallbacks_async = RunnableWithFallbacks.invoke, RunnableWithFallbacks.ainvoke
 
     def generate(model: BaseChatModel, messages: Any, *args: Any, **options: Any) -> ChatResult:
-        call = functools.partial(native, model, messages, *args, **options)
-        if scope := scope_for(model):
-            return chat_result(block(ModelRequest(scope, model, messages, options).run(call)))
-        return call()
+        if not (scope := scope_for(model)):
+            return native(model, messages, *args, **options)
+        request = ModelRequest(scope, model, messages, options)
+        call = functools.partial(native, request.sender, messages, *args, **options)
+        return chat_result(block(request.run(call)))
 
     async def agenerate(model: BaseChatModel, messages: Any, *args: Any, **options: Any) -> ChatResult:
-        call = functools.partial(native_async, model, messages, *args, **options)
-        if scope := scope_for(model):
-            return chat_result(await ModelRequest(scope, model, messages, options).run(call))
-        return await call()
+        if not (scope := scope_for(model)):
+            return await native_async(model, messages, *args, **options)
+        request = ModelRequest(scope, model, messages, options)
+        call = functools.partial(native_async, request.sender, messages, *args, **options)
+        return chat_result(await request.run(call))
 
     @functools.wraps(with_fallbacks)
     def invoke(*args: Any, **options: Any) -> Any:

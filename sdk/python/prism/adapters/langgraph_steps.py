@@ -19,6 +19,7 @@ from .failures import dump_error, load_error
 from .langgraph_outcomes import RETRY
 from .langgraph_results import dump_result, load_result
 from .langgraph_tasks import TaskScope
+from .provider_errors import is_permanent
 
 Kind = Literal["model", "tool"]
 # The attempts of the steps that the adapter has added. The others are the program's.
@@ -68,6 +69,8 @@ class AddedStep:
         self.name: str = self._first["name"]
         # What the call adds to the record of its result.
         self.notes: Json = {}
+        # Whether the provider calls tools with effects, so that a failed request counts as a failed tool.
+        self.has_hosted_tools = False
         self.retries: Callable[[Exception], bool] = lambda _: True
         # Whether an error is left to the node's retry policy, instead of being replayed.
         self.defers: Callable[[Exception], bool] = lambda _: False
@@ -141,7 +144,7 @@ class AddedStep:
         error = failed if not is_own else raised[0] if raised else load_error(stored, failed)
         if error is failed:
             return error  # It names the step, so an operator's decision applies to that step.
-        if self.kind == "tool":
+        if self.kind == "tool" or (self.has_hosted_tools and not is_permanent(error)):
             self._scope.graph_run.tool_errors[failed.step] = error
         else:
             self._scope.graph_run.failed_requests.add(failed.step)

@@ -25,6 +25,7 @@ from ..agents.scope import current
 from ..agents.session import Json
 from ..agents.steps import current_step, report_usage
 from ..errors import UsageError
+from .hosted_tools import HostedTools
 from .model_steps import run_model_step
 from .openai_agents_policies import policy_of_model, policy_of_tool, step_request
 from .openai_agents_responses import dump_response, dump_stream, load_events, load_response, usage_of
@@ -69,17 +70,12 @@ class DurableModel:
 async def _run_request(request: Callable[[], Awaitable[Json]], args: Any, kwargs: Json) -> Json:
     arguments = _SIGNATURE.bind_partial(None, *args, **kwargs).arguments
     _refuse_local_tools(arguments["tools"])
+    hosted = HostedTools([policy_of_tool(it) for it in arguments["tools"] if isinstance(it, HostedMCPTool)])
     scope, policy = current(), policy_of_model()
-    # The provider calls these tools during the request, so repeating the request may repeat their effects.
-    hosted = [policy_of_tool(tool) for tool in arguments["tools"] if isinstance(tool, HostedMCPTool)]
-    if any(each.get("on_crash") != "retry" for each in hosted):
-        policy["on_crash"] = "park"
-    attempts = min((each["max_attempts"] for each in hosted), default=None)
+    policy.update(hosted.crash_policy())
 
     def retries(error: Exception) -> bool:
-        if attempts and current_step().number >= attempts:
-            return getattr(error, "status_code", None) == 429
-        return not isinstance(error, AgentsException)
+        return hosted.allow_retry(error) and not isinstance(error, AgentsException)
 
     async def attempt() -> Json:
         try:

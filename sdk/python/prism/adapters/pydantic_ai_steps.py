@@ -7,7 +7,7 @@ from contextlib import suppress
 from contextvars import ContextVar
 from typing import Any
 
-from pydantic_ai import RunContext
+from pydantic_ai import MCPServerTool, RunContext
 from pydantic_ai.durable_exec import (
     JSON_CODEC,
     CapabilityOperationId,
@@ -25,12 +25,14 @@ from pydantic_ai.durable_exec import (
     record_durable_unit,
 )
 from pydantic_ai.messages import ModelResponse
+from pydantic_ai.models import ModelRequestParameters
 
 from ..agents.attempt import run_step
 from ..agents.previews import preview
 from ..agents.scope import Scope, current
 from ..agents.session import Json
 from ..agents.steps import StepPolicy, current_step, report_usage
+from .hosted_tools import HostedTools, offers_mcp_server
 from .model_steps import run_model_step
 from .pydantic_ai_mcp import McpConnection
 from .pydantic_ai_prompts import RUN_PROMPT
@@ -43,7 +45,10 @@ _REMOTE = (*_CHARGED, ModelCountTokensId, ToolsetGetToolsId, ToolsetGetInstructi
 
 
 class StepBackend(JournalCallableOperationBackend[StepPolicy]):
-    """`outage_policy` applies to connecting to an MCP server before a tool call."""
+    """`outage_policy` applies to connecting to an MCP server before a tool call.
+
+    `hosted_policy` applies to the MCP servers that the provider calls during a request.
+    """
 
     def __init__(
         self,
@@ -51,9 +56,10 @@ class StepBackend(JournalCallableOperationBackend[StepPolicy]):
         model: str | None,
         config: DurableOperationConfig[StepPolicy],
         outage_policy: StepPolicy,
+        hosted_policy: StepPolicy,
     ) -> None:
         super().__init__(agent_name=agent, default_model_id=model, config=config)
-        self._outage_policy = outage_policy
+        self._outage_policy, self._hosted_policy = outage_policy, hosted_policy
 
     def execution_attempt(self) -> int:
         return current_step().number
@@ -92,6 +98,12 @@ class StepBackend(JournalCallableOperationBackend[StepPolicy]):
                 options = {**(prompt or scope).step_defaults, **self._outage_policy}
                 await mcp.open_before(scope, request["name"], options)
             result = await run_tool_step(scope, request, run, _retries, ctx)
+        elif isinstance(operation_id, ModelRequestId) and any(map(_has_mcp_server, cache_key)):
+            hosted = HostedTools([self._hosted_policy])
+            request.update(hosted.crash_policy())
+            result = await run_model_step(
+                scope, request, run, lambda it: _retries(it) and hosted.allow_retry(it)
+            )
         elif isinstance(operation_id, _REMOTE):
             result = await run_model_step(scope, request, run, _retries, deps)
         else:
@@ -102,6 +114,13 @@ class StepBackend(JournalCallableOperationBackend[StepPolicy]):
 
 def _retries(error: Exception) -> bool:
     return not is_non_retryable(error)
+
+
+def _has_mcp_server(part: object) -> bool:
+    """Examine one input of a request. The model's settings are among them."""
+    if isinstance(part, ModelRequestParameters):
+        return any(isinstance(tool, MCPServerTool) for tool in part.native_tools)
+    return offers_mcp_server(part)
 
 
 def _request(scope: Scope, operation: DurableOperationId, name: str, key: tuple[object, ...]) -> Json:

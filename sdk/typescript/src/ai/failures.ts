@@ -52,6 +52,7 @@ export function retryAfter(error: unknown): number | undefined {
 /** A request's error as the journal records it. Its kind ends with the HTTP status, as in `AI_APICallError.429`. */
 export class RequestFailure extends Error {
   readonly transient: boolean;
+  readonly status: number | undefined;
 
   /** It has no `cause`, because logging that would print the whole prompt. */
   constructor(error: unknown, aborted: boolean) {
@@ -59,6 +60,7 @@ export class RequestFailure extends Error {
     super(withoutKind(describe(error), kind));
     this.name = status ? `${kind}.${status}` : kind;
     this.transient = !aborted && isTransient(error);
+    this.status = status;
   }
 }
 

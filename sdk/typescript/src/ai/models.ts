@@ -3,6 +3,7 @@
 import { gateway } from "ai";
 
 import type { Attempt } from "../attempt.ts";
+import { type HostedOptions, hostedPolicies } from "./hosted.ts";
 import { type ChunkTimeouts, type Part, charge, readParts, withUrl } from "./parts.ts";
 import type { Run } from "./run.ts";
 
@@ -17,7 +18,7 @@ interface Response {
   response?: { timestamp?: Date; headers?: unknown; body?: unknown };
 }
 
-type Send = (options: { abortSignal?: AbortSignal }) => PromiseLike<Response>;
+type Send = (options: HostedOptions & { abortSignal?: AbortSignal }) => PromiseLike<Response>;
 
 const REQUESTS = ["doGenerate", "doStream", "doEmbed", "doRerank"];
 const originals = new WeakMap<object, object>();
@@ -36,7 +37,12 @@ export function durableModel(run: Run, given: unknown, kind: ModelKind, limits: 
         label: "model",
         preview: JSON.stringify(model.modelId ?? ""),
         signal: options.abortSignal,
-        send: async (attempt, abortSignal) => recordable(run, attempt, await send({ ...options, abortSignal }), limits),
+        hosted: hostedPolicies(options, run.toolPolicies),
+        send: async (attempt, abortSignal, accepted) => {
+          const response = await send({ ...options, abortSignal });
+          accepted();
+          return recordable(run, attempt, response, limits);
+        },
       });
       const restored = (all: Part[]) => all.map((part) => withUrl(part, (url) => new URL(url)));
       if (parts) return { ...response, stream: ReadableStream.from(restored(parts)) as ReadableStream<Part> };

@@ -6,9 +6,10 @@ import type { Attempt } from "../attempt.ts";
 import { UsageError } from "../errors.ts";
 import { define } from "../perform.ts";
 import { type Scope, currentScope } from "../scope.ts";
-import { recorder } from "../steps.ts";
+import { type StepOptions, recorder } from "../steps.ts";
 import { digest } from "../values.ts";
 import { RequestFailure, rebuiltRequestError, retryAfter } from "./failures.ts";
+import { toolAttempts } from "./hosted.ts";
 
 // With the default backoff, these attempts span two minutes.
 const ATTEMPTS = 10;
@@ -29,11 +30,16 @@ export interface Request<Result> {
   preview: string;
   /** The caller's signal, after whose abort no attempt follows. */
   signal: AbortSignal | undefined;
-  send: (attempt: Attempt, signal: AbortSignal) => PromiseLike<Result>;
+  /** The policies of the tools with effects that the provider may call during the request. */
+  hosted?: StepOptions[];
+  /** Calls `accepted` once the provider has begun to respond. */
+  send: (attempt: Attempt, signal: AbortSignal, accepted: () => void) => PromiseLike<Result>;
 }
 
 export class Run {
   readonly scope: Scope;
+  /** The options that `withPolicy` gave to the call's tools, by name. */
+  readonly toolPolicies = new Map<string, StepOptions>();
   maxRetries: number | undefined;
   /** An error that must reach the program, although the library would continue after it. */
   failure: { error: unknown } | undefined;
@@ -57,16 +63,22 @@ export class Run {
   };
 
   /** Sends a request in a step, whose attempts replace the library's retries. */
-  async request<Result>({ label, preview, signal, send }: Request<Result>): Promise<Result> {
+  async request<Result>({ label, preview, signal, hosted = [], send }: Request<Result>): Promise<Result> {
     this.throwIfFailed();
     const { maxRetries = ATTEMPTS - 1 } = this;
     if (!Number.isSafeInteger(maxRetries) || maxRetries < 0) throw new UsageError(`invalid maxRetries ${maxRetries}; use a count from 0`);
-    const retryOn = (error: unknown) => error instanceof RequestFailure && error.transient;
-    const record = recorder(label, { onCrash: "retry", writes: false, maxAttempts: maxRetries + 1, retryOn });
+    let [hasToolAttempts, wasAccepted] = [true, false];
+    // A rate limit comes before any tool call, unless it interrupts a stream.
+    const retryOn = (error: unknown) =>
+      error instanceof RequestFailure && error.transient && (hasToolAttempts || (error.status === 429 && !wasAccepted));
+    const onCrash = hosted.every((policy) => policy.onCrash === "retry") ? "retry" : "park";
+    const record = recorder(label, { onCrash, writes: false, maxAttempts: maxRetries + 1, retryOn });
     const body = async () => {
       const attempt = currentScope().attempt as Attempt;
+      hasToolAttempts = hosted.every((policy) => attempt.attempt < toolAttempts(policy));
+      wasAccepted = false;
       try {
-        return await send(attempt, signal ? AbortSignal.any([signal, attempt.signal]) : attempt.signal);
+        return await send(attempt, signal ? AbortSignal.any([signal, attempt.signal]) : attempt.signal, () => (wasAccepted = true));
       } catch (error) {
         attempt.retryAfter = retryAfter(error);
         throw new RequestFailure(error, signal?.aborted ?? false);

@@ -6,6 +6,7 @@ import { type Scope, currentScope } from "../scope.ts";
 import { type StepOptions, recorder } from "../steps.ts";
 import { digest, encode } from "../values.ts";
 import { rebuilt } from "./failures.ts";
+import { toolAttempts } from "./hosted.ts";
 import type { Run } from "./run.ts";
 
 const POLICY = Symbol.for("prism.toolPolicy");
@@ -28,7 +29,7 @@ interface Tool {
 /**
  * Returns a copy of a tool whose step has these options. Without them, a tool gets one attempt, and a crash during it
  * parks the agent. With `false` the tool is no step: it can wait for an approval or change an actor's state, and must
- * put its effects in steps of its own.
+ * put its effects in steps of its own. The policy of a provider's MCP tool decides whether requests that offer it are repeated.
  */
 export function withPolicy<T extends object>(tool: T, policy: StepOptions | false): T {
   return { ...tool, [POLICY]: policy };
@@ -36,6 +37,7 @@ export function withPolicy<T extends object>(tool: T, policy: StepOptions | fals
 
 export function durableTools(run: Run, tools: Record<string, Tool | undefined>): Record<string, Tool | undefined> {
   const wrapped = Object.entries(tools).map(([name, tool]) => {
+    if (tool?.[POLICY]) run.toolPolicies.set(name, tool[POLICY]);
     if (typeof tool?.execute !== "function") return [name, tool];
     const [execute, policy = {}] = [tool.execute.bind(tool), tool[POLICY]];
     const call = policy ? inStep(run, name, tool, execute, policy) : inFiber(run, name, execute);
@@ -59,9 +61,7 @@ function inFiber({ scope }: Run, name: string, execute: Execute): Execute {
 }
 
 function inStep({ scope }: Run, name: string, tool: Tool, execute: Execute, policy: StepOptions): Execute {
-  // A crash uses up an attempt, so a tool that is safe to repeat needs several.
-  const { maxAttempts = policy.onCrash === "retry" ? 3 : 1, onExhausted = "raise" } = policy;
-  const record = recorder(name, { ...policy, maxAttempts, onExhausted });
+  const record = recorder(name, { ...policy, maxAttempts: toolAttempts(policy), onExhausted: policy.onExhausted ?? "raise" });
   // The ID comes from a recorded response. The input may have defaults that differ in a replay.
   return (input, options) =>
     record(scope, { input: digest(options.toolCallId), preview: () => jsonOf(input) ?? "" }, async () => {

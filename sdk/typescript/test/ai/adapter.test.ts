@@ -209,3 +209,26 @@ test("outside an agent, the functions are the library's", async (context) => {
   const assistant: ToolLoopAgent = new ToolLoopAgent({ model });
   assert.equal((await assistant.generate({ prompt })).text, "Hi");
 });
+
+const providerTool = (id: `${string}.${string}`) => ({ type: "provider", id, args: {}, inputSchema }) as never;
+
+for (const [place, options] of Object.entries({
+  tools: { tools: { shop: providerTool("openai.mcp") } },
+  providerOptions: { providerOptions: { anthropic: { mcpServers: [{ name: "shop" }] } } },
+})) {
+  test(`a request with a hosted MCP server in \`${place}\` is repeated only after a rate limit`, async (context) => {
+    const { runner, model, requests } = await setUp(context, { text: "Lost" }, { status: 429 }, { status: 500 }, { text: "Hi" });
+    runner.crashAt("model", "during");
+    const main = runner.start(replayed(async () => (await generateText({ model, prompt, ...options })).text));
+    assert.deepEqual([await main.wait(), main.reason], ["PARKED", "unknown_outcome"]);
+    await main.resume({ retry: true });
+    assert.deepEqual([await main.wait(), requests.length], ["FAILED", 3]);
+  });
+}
+
+test("a request is repeated if its provider tools only read or have a policy", async (context) => {
+  const { runner, model } = await setUp(context, { text: "Lost" }, { status: 500 }, { text: "Hi" });
+  const tools = { search: providerTool("openai.web_search"), shop: withPolicy(providerTool("openai.mcp"), { onCrash: "retry" }) };
+  runner.crashAt("model", "during");
+  assert.equal(await runner.start(replayed(async () => (await generateText({ model, prompt, tools })).text)).result(), "Hi");
+});

@@ -50,6 +50,9 @@ pub struct OpenTurn {
     /// Whether an operator has skipped the turn. It fails before the next run starts.
     #[serde(rename = "s", default, skip_serializing_if = "is_default")]
     pub skipped: bool,
+    /// Whether an earlier program began the turn, and could not finish it.
+    #[serde(rename = "i", default, skip_serializing_if = "is_default")]
+    pub inherited: bool,
 }
 
 /// The parts of an [`crate::Upgrade`] that affect the program.

@@ -546,3 +546,27 @@ fn a_new_leader_does_not_admit_an_added_step() {
     assert!(c.holds(request("sms#0")));
     assert!(c.w.must_stop(c.a));
 }
+
+#[test]
+fn the_result_of_a_skipped_step_can_be_corrected_after_it_failed_the_program() {
+    let mut c = upgraded_loop();
+    c.call(loop_receive(0));
+    assert!(c.parks(request("sms#0")));
+    c.w.run(skip_added(c.a));
+    let mut c = c.restarted();
+    c.call(loop_receive(0));
+    c.call(request("sms#0"));
+    c.w.call(c.a, fail());
+    let correction = Resume {
+        skip_added: true,
+        resolution: Some(Resolution::Result(Payload::of("7"))),
+        ..Resume::default()
+    };
+    c.w.run(C::Resume(c.a, Box::new(correction)));
+    let mut c = c.restarted();
+    c.call(loop_receive(0));
+    let CommandReply::Step(step) = c.call(request("sms#0")) else {
+        panic!("the step is held");
+    };
+    assert_eq!(json(&step), 7);
+}

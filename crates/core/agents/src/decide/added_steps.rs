@@ -6,13 +6,22 @@ use serde_json::json;
 use super::{Draft, Result, check_limit, reject};
 use crate::limits::{INLINE_MAX, SKIPPED_STEPS_MAX};
 use crate::replay::labels;
-use crate::{KeyResult, Payload, SkippedStep, StepKind, StepResult};
+use crate::{KeyResult, Payload, SkippedStep, StepKind, StepRecord, StepResult, StepState};
 
 impl Draft<'_> {
     /// Lets replays record the step that parked the agent, and those with its labels, without running them.
+    /// If the agent has failed since, `result` replaces the result of the step that was skipped last.
     pub fn skip_added_step(&mut self, id: AgentId, result: Option<&Payload>) -> Result<()> {
         let agent = self.agent(id);
-        let Some(added) = agent.added_step() else {
+        let mut all = agent.skipped_steps.to_vec();
+        let labels = match agent.added_step() {
+            Some(added) => Some(labels(&added.name).into()),
+            None if result.is_some() && agent.program_fault().is_some() => {
+                all.pop().map(|last| last.labels)
+            }
+            None => None,
+        };
+        let Some(labels) = labels else {
             let message = format!("agent {} is not parked at an added step", agent.name);
             return reject(Reason::WrongState, message);
         };
@@ -21,7 +30,6 @@ impl Draft<'_> {
                 format!("the result of a skipped step can have at most {INLINE_MAX} bytes");
             return reject(Reason::TooLarge, message);
         }
-        let mut all = agent.skipped_steps.to_vec();
         check_limit(
             all.len(),
             SKIPPED_STEPS_MAX,
@@ -29,11 +37,23 @@ impl Draft<'_> {
             "guard the added steps with `patched`",
         )?;
         all.push(SkippedStep {
-            labels: labels(&added.name).into(),
+            labels,
             result: result.cloned(),
         });
         self.update(id, |agent| agent.skipped_steps = all.into());
         Ok(())
+    }
+
+    /// Gives a recorded step that was skipped the result that the operator chose last.
+    pub fn refresh_skipped(&self, step: &mut StepRecord) {
+        let agent = self.agent(step.agent);
+        let was_skipped = step.attempt == 0
+            && step.state == StepState::Completed
+            && step.replay.epoch == agent.epochs.current;
+        let mut all = agent.skipped_steps.iter().filter(|_| was_skipped);
+        if let Some(skipped) = all.find(|it| *it.labels == labels(&step.name)) {
+            step.result = Some(skipped_result(skipped, step.kind));
+        }
     }
 }
 

@@ -63,6 +63,7 @@ impl Draft<'_> {
             );
         }
         if step.has_outcome() {
+            self.refresh_skipped(&mut step);
             return Ok(self.answer_begin(step, begin));
         }
         self.check_not_cancelled(id, begin.cleanup && step.blocked.is_none())?;

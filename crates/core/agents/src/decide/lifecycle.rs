@@ -147,6 +147,9 @@ impl Draft<'_> {
             self.update(id, |agent| {
                 agent.epochs.current += 1;
                 agent.skipped_steps = Box::default();
+                if let Some(open) = agent.turns.as_mut().and_then(|it| it.open.as_mut()) {
+                    open.inherited = true;
+                }
                 agent.failed_starts = 0;
                 agent.due = TimeMs(0);
             });

@@ -65,7 +65,9 @@ impl Draft<'_> {
             || (agent.phase == AgentPhase::Waiting && !agent.uses_turns())
             || self.ended_turn == Some((id, true));
         let has_stopped = agent.program_fault().is_some() && old.program_fault().is_none();
-        let has_failed = (has_stopped && !is_loss) || agent.failed_starts >= TRIAL_CRASHES;
+        // The message of a turn that broke the earlier program may break any.
+        let has_failed = ((has_stopped && !is_loss) || agent.failed_starts >= TRIAL_CRASHES)
+            && !agent.open_turn().is_some_and(|turn| turn.inherited);
         let trial = match member.trial {
             Trial::Untried if agent.fence != old.fence => Trial::Started,
             Trial::Started | Trial::Passed if has_failed => Trial::Failed,
@@ -110,10 +112,20 @@ impl Draft<'_> {
             return;
         };
         let mut record = Arc::unwrap_or_clone(record);
-        record.rollout.failed_turns += 1;
-        if record.rollout.failed_turns >= DOUBTFUL_FAILURES {
+        let has_others = self
+            .table
+            .below_type(&record, &record.prefix())
+            .any(|it| it.id != id);
+        let rollout = &mut record.rollout;
+        rollout.failed_turns += 1;
+        rollout.sole_failure =
+            (rollout.failed_turns == 1 || rollout.sole_failure == Some(id)).then_some(id);
+        // One user's messages must not take the version from the others.
+        let blames_version = rollout.sole_failure.is_none() || !has_others;
+        if rollout.failed_turns >= DOUBTFUL_FAILURES && blames_version {
             let message = format!(
-                "the first {DOUBTFUL_FAILURES} turns on version {} failed, most recently in {}",
+                "the first {} turns on version {} failed, most recently in {}",
+                rollout.failed_turns,
                 member.version,
                 self.agent(id).name
             );

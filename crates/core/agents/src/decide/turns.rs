@@ -47,6 +47,7 @@ impl Draft<'_> {
                 started: self.now,
                 usage: self.agent(id).usage,
                 skipped: false,
+                inherited: false,
             };
             self.update_turns(id, |turns| _ = turns.open.get_or_insert(turn));
         }
@@ -110,7 +111,8 @@ impl Draft<'_> {
             step_count: (steps.len() + shown.len()) as u32,
             steps: shown.into_iter().map(Arc::new).collect(),
         };
-        self.ended_turn = (!open.skipped).then_some((id, record.outcome.is_ok()));
+        let says_nothing = open.skipped || (open.inherited && record.outcome.is_err());
+        self.ended_turn = (!says_nothing).then_some((id, record.outcome.is_ok()));
         self.update_turns(id, |turns| {
             (turns.receive, turns.open) = (None, None);
             (turns.last, turns.last_finished) = (record.number, record.finished);

@@ -66,6 +66,9 @@ pub struct TypeRollout {
     /// Turns that failed before any agent had worked on this version.
     #[serde(default, skip_serializing_if = "is_default")]
     pub failed_turns: u64,
+    /// The agent of those turns, while it is only one.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub sole_failure: Option<prism_types::AgentId>,
     /// Set once too many have failed.
     pub halt: Option<RolloutHalt>,
 }

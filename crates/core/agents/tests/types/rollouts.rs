@@ -357,3 +357,39 @@ fn a_version_whose_turns_all_fail_halts_and_gives_its_actors_back() {
     }
     assert_eq!((w.is_halted(), w.version(id)), (true, 1));
 }
+
+#[test]
+fn the_failed_turns_of_one_user_halt_nothing_for_the_others() {
+    let mut w = deployed();
+    let users = ["alice", "bob"].map(|key| {
+        let id = w.wake(key);
+        w.begin_turn(id);
+        w.end_turn(id, done());
+        (key, id)
+    });
+    w.settle(deploy("v2"));
+    for (key, id) in users {
+        assert!(!w.is_halted());
+        w.restart(id);
+        for _ in 0..if key == "alice" { 4 } else { 1 } {
+            w.message(key);
+            w.begin_turn(id);
+            w.end_turn(id, failure());
+        }
+    }
+    assert!(w.is_halted());
+}
+
+#[test]
+fn a_turn_that_broke_the_earlier_version_does_not_halt_the_next() {
+    let mut w = deployed();
+    let id = w.wake("alice");
+    w.begin_turn(id);
+    w.call(id, fail());
+    w.settle(deploy("v2"));
+    w.run(resume(id, None));
+    w.restart(id);
+    assert_eq!(w.version(id), 2);
+    w.call(id, fail());
+    assert!(!w.is_halted());
+}

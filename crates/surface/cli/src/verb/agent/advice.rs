@@ -44,7 +44,7 @@ fn remedy(agent: &AgentView) -> Option<String> {
     if let (AgentState::Parked, Some(divergence)) = (agent.state, &agent.divergence) {
         if divergence.added {
             return Some(format!(
-                "{} and deploy again, or run one of:\n{resume} --skip   # skip it for the earlier messages\n{resume} --accept-divergence   # run it for each of them",
+                "{} and deploy again, or run one of:\n{resume} --skip   # skip it for the earlier messages; add --result VALUE if the program uses its result\n{resume} --accept-divergence   # run it for each of them",
                 divergence.advice()
             ));
         }

@@ -108,8 +108,9 @@ class Attributes:
         loaded, value, saved = self._loaded[name], self._values[name], self.saved[name]
         if loaded.is_unchanged(value):
             return None
-        edit = loaded.edit_end([name], saved, value)
-        return edit or Edit(changes_between([name], saved, self._store(name)), 0)
+        if edit := loaded.edit_end([name], saved, value):
+            return edit
+        return Edit(changes_between([name], saved, loaded.keep_unknown_fields(saved, self._store(name))), 0)
 
     def _rebuild(self, name: str, kept: int) -> None:
         if name not in self._loaded:

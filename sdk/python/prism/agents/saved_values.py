@@ -14,6 +14,7 @@ from .._json import restore_recorded, store
 from .session import Json
 from .snapshots import ListSnapshot, Snapshot
 from .state_changes import splice
+from .unknown_fields import with_unknown_fields
 
 # After a start, this many of a list's oldest items show whether an upgrade has changed their class.
 _SAMPLE_ITEMS = 8
@@ -55,6 +56,7 @@ class SavedValue:
         # Whether the value has been saved since the start. A field that an upgrade has added gets a
         # default, which may differ in the next process unless it is saved.
         self.is_verified = False
+        self._may_have_unknown_fields = True
 
     def load(self, stored: Any, kept: int) -> Any:
         """Return the value. The first `kept` items of a list are those that the last call returned."""
@@ -93,7 +95,27 @@ class SavedValue:
             if self._encode_items(value[:count], is_adapted) != items[:count]:
                 return None
         rest = self._encode_items(value[kept:], is_adapted)
-        return None if rest is None else Edit(splice(path, kept, items[kept:], rest), kept)
+        if rest is None:
+            return None
+        if kept < len(items):
+            old, new = ({ADAPTED: part} if is_adapted else part for part in (items[kept:], rest))
+            rest = _array_in([], self.keep_unknown_fields(old, new, is_whole=False))[1] or []
+        return Edit(splice(path, kept, items[kept:], rest), kept)
+
+    def keep_unknown_fields(self, stored: Any, new: Any, *, is_whole: bool = True) -> Any:
+        """Return the JSON form `new`, with the fields of `stored` that only another version knows."""
+        if not self._may_have_unknown_fields or stored == new:
+            return new
+        with suppress(Exception):  # Validators are the program's code.
+            known = encode(self._hint, self._decode(stored))
+            if is_whole and with_unknown_fields(stored, known, known) == known:
+                self._may_have_unknown_fields = False
+                return new
+            merged = with_unknown_fields(stored, known, new)
+            # A validator that migrates an old field would overwrite the new one at every load.
+            if merged != new and encode(self._hint, self._decode(merged)) == new:
+                return merged
+        return new
 
     def _encode_items(self, items: list[Any], is_adapted: bool) -> list[Any] | None:
         """Encode a part of the list in the format of the rest."""

@@ -18,6 +18,7 @@ Change = tuple[tuple[Any, ...], Any, Any]
 SCALARS = frozenset((type(None), bool, int, float, str))
 ABSENT: Any = object()
 _LIBRARIES = tuple(os.path.dirname(path) + os.sep for path in (os.__file__, __file__))
+_SMALL_ENTRIES = 200
 _CONTAINERS = {kind.__name__: kind for kind in (list, tuple, set, frozenset, dict)}
 
 
@@ -48,6 +49,20 @@ def _entries(value: Any) -> dict[Any, Any] | list[Any]:
     return {name: getattr(value, name, None) for name in names if not name.startswith("_")}
 
 
+def is_small(value: Any) -> bool:
+    """Return whether a snapshot of a value is cheap. The answer takes constant time."""
+    pending = [value]
+    for item in pending:
+        if isinstance(item, (dict, list, tuple, deque, set)) and len(item) > _SMALL_ENTRIES:
+            return False
+        if type(item) not in SCALARS:
+            entries = _entries(item)
+            pending += entries.values() if isinstance(entries, dict) else entries
+        if len(pending) > _SMALL_ENTRIES:
+            return False
+    return True
+
+
 class Snapshot:
     """The entries that an object and the objects in it had."""
 
@@ -63,6 +78,9 @@ class Snapshot:
                 values = entries.values() if isinstance(entries, dict) else entries
                 if not SCALARS.issuperset(map(type, values)):
                     pending += [child for child in values if type(child) not in SCALARS]
+
+    def __contains__(self, value: object) -> bool:
+        return id(value) in self._before
 
     def changes(self, later: Snapshot | None = None) -> Iterator[Change]:
         """Yield the path, old value and new value of each entry that has changed by now, or by `later`."""

@@ -49,6 +49,33 @@ class Turns(Case):
         self.assertEqual(second.call("chat", "other"), ["other", "ok"])
         self.assertEqual(first.call("chat", "two"), ["one", "ok", "two", "ok"])
 
+    def test_a_tool_of_a_finished_node_keeps_its_change_to_an_attribute(self):
+        class Shop(prism.Actor):
+            cart: list[str] = []  # noqa: RUF012
+
+            def add(self, item: str) -> str:
+                """Add to the cart."""
+                self.cart.append(item)
+                return item
+
+            @prism.on_message
+            def chat(self, item: str) -> list[str]:
+                def answer(messages):
+                    if messages[-1].type != "tool":
+                        return [("add", {"item": item})]
+                    effect(item)
+                    return "ok"
+
+                say(assistant(Model(answer=answer), tool(self.add)), item)
+                prism.sleep(1)
+                return self.cart
+
+        agent = self.runner.start(Shop)
+        self.runner.crash_at("effect", when="before")
+        self.assertEqual(agent.call("chat", "tea"), ["tea"])
+        self.runner.crash_at("sleep")
+        self.assertEqual(agent.call("chat", "jam"), ["tea", "jam"])
+
     def test_a_failed_turn_leaves_no_trace_in_the_thread(self):
         agent = self.runner.start(actor(chat))
         for text in ("too long", "one", "too long", "bad"):

@@ -120,6 +120,8 @@ class Invocation:
         """Run the graph, and return its error."""
 
         async def work() -> Exception | None:
+            if edits := self.scope.session.attribute_edits:
+                await edits.restore_skipped(run.session, run.position)
             try:
                 await self._execute(run)
             except GraphBubbleUp:

@@ -29,7 +29,7 @@ class GraphRun:
         self, session: Session, database: Database, serde: Any = None, turn: int = 0, position: int = 0
     ) -> None:
         self.session, self.database, self.serde = session, database, serde
-        self.turn, self._position = turn, position
+        self.turn, self.position = turn, position
         # The steps of the model requests that have failed, and the exceptions of the tool calls.
         self.failed_requests: set[str] = set()
         self.tool_errors: dict[str, Exception] = {}
@@ -45,7 +45,7 @@ class GraphRun:
     def inherits_cancellation(self, name: str) -> bool:
         """Return whether a step was cancelled before this invocation began."""
         history = self.session.history
-        recorded = name in history.cancelled and history.sequences[name] < self._position
+        recorded = name in history.cancelled and history.sequences[name] < self.position
         return recorded or name in self._cancelled_before
 
     def _own(self, names: list[str]) -> list[str]:

@@ -11,6 +11,7 @@ from .._dual import Async, P, T, call_user, is_async
 from .._json import untagged
 from .._schema import method_schemas, schema
 from .actions import Action, Duration, Plan, span
+from .attribute_edits import note_access
 from .program import Entry, Server, register, run_entry
 from .queries import queries_of, require_plain
 from .scope import current
@@ -151,6 +152,21 @@ class Actor:
         if len(handlers := [name for name, exposed in _methods(cls).items() if exposed.takes_messages]) > 1:
             raise TypeError(f"{cls.__name__} has @prism.on_message on {' and '.join(handlers)}; keep one")
         register(cls.__name__, actor_entry(cls))
+
+    # A type checker would take these for a sign that every attribute exists.
+    if not TYPE_CHECKING:
+
+        def __getattribute__(self, name: str) -> Any:
+            note_access(self, name)
+            return super().__getattribute__(name)
+
+        def __setattr__(self, name: str, value: Any) -> None:
+            note_access(self, name)
+            super().__setattr__(name, value)
+
+        def __delattr__(self, name: str) -> None:
+            note_access(self, name)
+            super().__delattr__(name)
 
     @_Spawner
     def spawn(cls: Any, name: str, input: object = None, *, budget: Budget | None = None) -> Plan[Any]:

@@ -16,12 +16,14 @@ from ..errors import (
     ApiError,
     Cancelled,
     PermanentError,
+    StepCancelled,
     StepFailed,
     Stopped,
     UsageError,
     describe,
     print_traceback,
 )
+from .attribute_edits import split_record
 from .mutations import Mutations
 from .policy import Duration, prepare, seconds, span
 from .scope import Scope
@@ -33,6 +35,8 @@ Encoder = Optional[Callable[[Any], Any]]
 _BEGUN = ("RUNNING", *FINISHED)
 # A nested step's failure is recorded, so another attempt would only replay it.
 _PERMANENT = (PermanentError, UsageError, StepFailed)
+# Journals hold this label.
+_EDITS = "prism.attributes"
 _background: set[object] = set()
 
 
@@ -113,9 +117,30 @@ async def run_step(
     call = Call("step", [request["name"]], local.run, suspends="backoff" in request, local=local)
     call.passive = not local.writes and "timeout" not in request
     try:
-        return local.mutations.restore(result_of(await perform(scope, call)))
+        recorded, record = split_record(request["name"], result_of(await perform(scope, call)))
+        result = local.mutations.restore(recorded)
+        if record and (edits := scope.session.attribute_edits):
+            edits.restore(record, is_nested=bool(scope.attempt), is_skippable=bool(scope.memo))
+        return result
+    except StepFailed as error:
+        if not isinstance(error, StepCancelled):
+            await _record_edits(scope, request["name"])
+        raise
     finally:
         local.mutations.close()
+
+
+async def _record_edits(scope: Scope, failed: str) -> None:
+    """A failure has no result to carry changes to an actor's attributes, so they take a step of their own."""
+    from .pins import BOOKKEEPING
+
+    edits = scope.session.attribute_edits
+    if not edits or scope.attempt or scope.memo or failed.startswith(f"{scope.prefix}{_EDITS}:"):
+        return
+    is_new = edits.has_unrecorded() and failed not in scope.session.history.sequences
+    if is_new or scope.recorded_at(_EDITS, failed, None) is not None:
+        request = {**scope.request(_EDITS, failed, ordered=True), **BOOKKEEPING}
+        await run_step(scope, request, lambda: None, lambda _: False)
 
 
 class _TimedOut(Exception):
@@ -183,8 +208,7 @@ class LocalStep:
 
     async def _execute(self, attempt: Attempt) -> Json:
         try:
-            self.mutations.watch()
-            result = self.mutations.attach(_recordable(await self._call(), self._encode))
+            result = await self._result(attempt)
         except Cancelled as error:
             await self._session.call("finish", self._failure(attempt, error, retry=True))
             raise
@@ -200,6 +224,19 @@ class LocalStep:
                 attempt, error, retry=not isinstance(error, _PERMANENT) and self._retries(error)
             )
         return attempt._outcome(result=result, **attempt._effects)
+
+    async def _result(self, attempt: Attempt) -> Any:
+        """Return the function's result together with its changes."""
+        self.mutations.watch()
+        if edits := self._session.attribute_edits:
+            edits.begin(self.mutations)
+        try:
+            value = await self._call()
+        finally:
+            if edits:
+                edits.end(self.mutations)
+        result = self.mutations.attach(_recordable(value, self._encode))
+        return edits.attach(attempt.name, result) if edits else result
 
     async def _call(self) -> Any:
         # Blocking code cannot be stopped, so Prism replaces the process at its timeout.

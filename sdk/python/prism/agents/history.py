@@ -50,6 +50,11 @@ class History:
         """Return the positions of those steps whose recorded outcomes still hold."""
         return [self.sequences[n] for n in names if n in self.sequences and n not in self.reopened]
 
+    def skippable_after(self, position: int) -> list[str]:
+        """Return the finished steps that a replay may skip, in order, without those inside other steps."""
+        names = (step["name"] for step in self._steps if step["skippable"] and step["sequence"] > position)
+        return [name for name in names if not any(parent in self for parent in ancestors(name))]
+
     def reach(self, names: Iterable[str]) -> None:
         """Note that the program has asked for these steps."""
         for name in names:

@@ -31,6 +31,10 @@ class Mutations:
             self._interference = Interference()
             self._snapshot = Snapshot(self._arguments)
 
+    def covers(self, value: object) -> bool:
+        """Return whether an object is part of the arguments."""
+        return self._snapshot is not None and value in self._snapshot
+
     def attach(self, result: Any) -> Any:
         """Return the value to record, which is usually the result itself."""
         self._executed = True

@@ -23,6 +23,7 @@ from .transport import SocketTransport
 if TYPE_CHECKING:
     from asyncio import AbstractEventLoop
 
+    from .attribute_edits import AttributeEdits
     from .dispatcher import Dispatcher
     from .queries import Queries
     from .waits import Call
@@ -80,6 +81,7 @@ class Session:
         self.guard: Callable[[str, Json], str | None] | None = None
         # During an `on_message` turn, functions that learn before its commit whether its changes are kept.
         self.turn_listeners: list[Callable[[bool], None]] | None = None
+        self.attribute_edits: AttributeEdits | None = None
         # What adapters keep for the life of this run.
         self.adapter_state: dict[object, Any] = {}
         self._halted: str | None = None

@@ -50,6 +50,9 @@ class SharedMutations(Mutations):
                 self._group.snapshot = Snapshot(self._group.arguments)
             self._group.running.add(self._step)
 
+    def covers(self, value: object) -> bool:
+        return value in self._group.snapshot
+
     def _edits(self) -> list[Any]:
         group = self._group
         if self._step not in group.running:

@@ -11,6 +11,7 @@ from .._dual import BLOCKING, call_user
 from .._json import untagged
 from ..errors import ApiError, UsageError, describe, leaves, print_traceback
 from .actions import Action, Plan
+from .attribute_edits import AttributeEdits
 from .attributes import Attributes
 from .fibers import commit_stash
 from .messages import Message, receive, reply
@@ -97,9 +98,13 @@ class TurnLoop:
         if exposed.takes_messages and scope.session.replays:
             # A step that keeps failing ends this turn, instead of holding up the next messages.
             scope.step_defaults = {**defaults, "on_exhausted": "raise"}
+            scope.session.attribute_edits = AttributeEdits(self._actor, scope.turn.number)
         try:
             result = await self._invoke(exposed, message)
+            if scope.session.attribute_edits:
+                scope.session.attribute_edits.check()
         finally:
+            scope.session.attribute_edits = None
             scope.turn, scope.step_defaults, scope.enters_pools = None, defaults, False
         if message.call and message.sender:
             return exposed.signature.encode("return", result)

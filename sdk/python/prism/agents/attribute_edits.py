@@ -83,7 +83,7 @@ class AttributeEdits:
             try:
                 step = await session.call("wait", {**body, "peek": True})
             except ApiError as error:
-                if error.code != "not_found":
+                if error.reason != "not_found":
                     raise
                 continue  # A stash has dropped it.
             # A peek returns no result, but a wait would count an action's outcome as delivered.

@@ -38,6 +38,7 @@ from .adapters.pydantic_ai_prompts import RUN_PROMPT, pin_prompt
 from .adapters.pydantic_ai_steps import TOOL_PREVIEW, StepBackend
 from .adapters.pydantic_ai_streams import live, relaying
 from .adapters.runs import recorded_runs
+from .agents.carried_calls import note_requests, tool_call
 from .agents.event_loop import TIMEOUT_CALLBACKS
 from .agents.previews import preview
 from .agents.scope import ambiguous, current, in_agent, labelled
@@ -190,6 +191,7 @@ class PrismDurability(BaseDurabilityCapability[Any]):
     async def after_model_request(self, ctx: RunContext[Any], **options: Any) -> ModelResponse:
         response = await super().after_model_request(ctx, **options)
         if prompt := RUN_PROMPT.get():
+            note_requests(prompt.scope, [(call.tool_name, call.tool_call_id) for call in response.tool_calls])
             recorded = recorded_runs(prompt.scope.session.history)
             for call in response.tool_calls:
                 if prompt.scope.qualify(label := _call_label(ctx, call)) in recorded:
@@ -209,7 +211,8 @@ class PrismDurability(BaseDurabilityCapability[Any]):
             with scope.child(scope.claim(label, ordered=True)) as inner:
                 if scope.session.replays:
                     inner.step_defaults = {"on_exhausted": self._tool_policy.get("on_exhausted", "raise")}
-                return await super().wrap_tool_execute(ctx, call=call, **options)
+                with tool_call(inner, call.tool_name, call.tool_call_id, call.args):
+                    return await super().wrap_tool_execute(ctx, call=call, **options)
         except StepFailed as error:
             if _concerns_model(error):
                 raise ToolFailed(error.message) from error

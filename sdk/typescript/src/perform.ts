@@ -1,5 +1,6 @@
 // Turns a call into the promise that the program gets.
 
+import { callMemo } from "./carried.ts";
 import { ignore } from "./errors.ts";
 import { type Pending, pending } from "./pending.ts";
 import { type Scope, segment } from "./scope.ts";
@@ -47,7 +48,15 @@ export function outcomeOf<T>(waiter: Waiter, decode: (result: Json) => T): Promi
 }
 
 export function perform<T>(call: Call, decode: (result: Json) => T): Pending<T> {
+  const { name, scope } = call;
+  const memo = scope.attempt ? undefined : callMemo();
+  const kept = name && memo?.recall(name);
+  if (kept) {
+    memo?.remember(kept);
+    return pending(Promise.resolve(kept).then(resultOf).then(decode), () => false);
+  }
   const waiter = begin(call);
+  if (memo && name) waiter.settled.promise.then((step) => step && memo.remember({ ...step, name }), ignore);
   return pending(outcomeOf(waiter, decode), () => call.scope.session.dispatcher.cancel(waiter));
 }
 

@@ -6,6 +6,7 @@
 import { AsyncLocalStorage } from "node:async_hooks";
 
 import type { Attempt } from "./attempt.ts";
+import type { CarriedCalls } from "./carried.ts";
 import { UsageError } from "./errors.ts";
 import type { Session } from "./session.ts";
 import type { ActorState } from "./state.ts";
@@ -33,7 +34,7 @@ export class Scope {
   writer: string | undefined;
   cleanup: boolean;
   /** The actor's turn that this code runs in. */
-  turn: (Turn & { state: ActorState }) | undefined;
+  turn: (Turn & { state: ActorState; carried: CarriedCalls }) | undefined;
   /** The default for steps that do not set this option. */
   onExhausted: "raise" | undefined;
   /** Whether this is the handler of a read-only call. */

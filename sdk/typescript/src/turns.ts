@@ -1,5 +1,6 @@
 // Serves an actor's messages and calls. Each is a turn, whose end commits the reply and the state.
 
+import { CarriedCalls } from "./carried.ts";
 import { ApiError, Cancelled, UsageError, ValueError, causes, describe, kindOf } from "./errors.ts";
 import { type Message, receiveWith, reply, replyError } from "./messages.ts";
 import { query, read } from "./queries.ts";
@@ -38,6 +39,7 @@ export interface ActorCode {
 export class TurnLoop {
   readonly #scope: Scope;
   readonly #state: ActorState;
+  readonly #carried: CarriedCalls;
   readonly #methods: Map<string, Method>;
   readonly #onMessage: Method | undefined;
 
@@ -48,6 +50,7 @@ export class TurnLoop {
     const saved = session.stashes.get(this.#scope.path);
     this.#scope.stash = saved?.number ?? 0;
     this.#state = new ActorState(initial, saved?.state);
+    this.#carried = new CarriedCalls(saved?.state);
     this.#methods = new Map(Object.entries(writers));
     this.#onMessage = onMessage;
     for (const [name, method] of Object.entries(readers)) {
@@ -70,7 +73,7 @@ export class TurnLoop {
     const scope = this.#scope;
     const named = this.#methods.get(message.subject ?? "");
     const atomic = !named && this.#onMessage !== undefined;
-    scope.turn = { number: scope.stash + 1, message, state: this.#state };
+    scope.turn = { number: scope.stash + 1, message, state: this.#state, carried: this.#carried };
     // A step that keeps failing ends this turn, instead of holding up the next messages.
     scope.onExhausted = atomic ? "raise" : undefined;
     const outcome = await this.#call(named ?? this.#onMessage, message);
@@ -92,6 +95,7 @@ export class TurnLoop {
     } catch (error) {
       const cancelled = causes(error).find((cause) => cause instanceof Cancelled);
       if (cancelled) throw cancelled;
+      this.#carried.noteFailure(error);
       return this.#failure(message, error);
     }
   }
@@ -111,13 +115,17 @@ export class TurnLoop {
       await ("error" in outcome ? replyError(message, outcome.error.message) : reply(message, outcome.result));
     }
     let update: StateUpdate | undefined;
+    let carried: ReturnType<CarriedCalls["update"]> | undefined;
     await commitStash(this.#scope, () => {
       if (rollsBack) this.#state.rollBack();
       update = this.#state.update();
-      const { state, changes } = update;
+      carried = this.#carried.update(rollsBack);
+      const state = { ...(update.state as Record<string, Json>), ...carried.fields };
+      const changes = update.changes?.concat(carried.changes);
       return hasTurns ? { ...(changes ? { changes } : { state }), turn: outcome } : { state };
     });
     update?.commit();
+    carried?.commit();
   }
 }
 

@@ -18,7 +18,7 @@ export interface StepView {
   sequence?: number;
 }
 
-type StepOutcome = Pick<StepView, "name" | "state" | "result" | "error">;
+export type StepOutcome = Pick<StepView, "name" | "state" | "result" | "error">;
 
 export interface Stash {
   number: number;

@@ -17,6 +17,7 @@ from ..agents.session import Json, result_of
 from ..agents.waits import Call, Waiting, perform
 from ..errors import PermanentError, StepCancelled, StepFailed, describe
 from .failures import dump_error, load_error
+from .langgraph_calls import CallOrigin
 from .langgraph_database import Database
 from .langgraph_errors import close_tool_calls, with_defaults
 from .langgraph_saver import PrismSaver, save
@@ -61,7 +62,10 @@ class Invocation:
 
     def _new_run(self, position: int) -> GraphRun:
         turn = self.scope.turn.number if self.scope.turn else 0
-        return GraphRun(self.scope.session, self.database, self.saver.serde, turn, position)
+        run = GraphRun(self.scope.session, self.database, self.saver.serde, turn, position)
+        if turn and self.scope.session.carried_calls and not self.scope.attempt:
+            run.origin = CallOrigin(turn, self.thread, self.scope.path)
+        return run
 
     def _output(self) -> Any:
         with self.database.transaction() as database:
@@ -112,6 +116,9 @@ class Invocation:
         fatal = [step for step, raised in run.tool_errors.items() if raised in chain]
         with self.database.transaction() as database:
             database.outcomes.allow_retries([*run.failed_requests, *fatal])
+            database.undo.calls.allow_retries(
+                [*fatal, *(it.step for it in chain if isinstance(it, StepFailed))]
+            )
             # The provider would refuse every later request that contains the same messages.
             if run.failed_requests and is_permanent(error):
                 database.undo.undo_invocation(self.thread, self.scope.path)

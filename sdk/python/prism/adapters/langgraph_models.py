@@ -16,6 +16,7 @@ from .._dual import block, call_user
 from ..agents.previews import preview
 from ..agents.steps import current_step
 from .hosted_tools import HostedTools, offers_mcp_server
+from .langgraph_carried import note_requests
 from .langgraph_clients import without_client_retries
 from .langgraph_scopes import invoked_scope
 from .langgraph_steps import AddedStep, Result, as_callers, enclosing_kind, fingerprint
@@ -76,6 +77,7 @@ class ModelRequest:
         if result.notes and result.notes["request"] != rest:
             # The result may belong to a parallel request with other instructions.
             result = await self._step(identity + rest, rest).run(as_callers(attempt))
+        note_requests(self._scope, chat_result(result))
         return result
 
     def _step(self, identity: str, rest: str) -> AddedStep:

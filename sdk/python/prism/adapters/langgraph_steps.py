@@ -139,6 +139,8 @@ class AddedStep:
     def _error_of(self, failed: StepFailed, raised: list[Exception]) -> Exception:
         with self._scope.graph_run.database.transaction() as database:
             stored = database.outcomes.failure(failed.step)
+            if stored is None:
+                stored = database.undo.calls.failure(failed.step)
         # A timeout or an operator fails a step without an exception.
         is_own = failed.code == "step_failed" and failed.type is not None
         error = failed if not is_own else raised[0] if raised else load_error(stored, failed)

@@ -17,6 +17,7 @@ from ..agents.session import Session
 from ..errors import StepCancelled
 
 if TYPE_CHECKING:
+    from .langgraph_calls import CallOrigin
     from .langgraph_database import Database
 
 RUN: ContextVar[GraphRun | None] = ContextVar("prism_graph_run", default=None)
@@ -30,6 +31,8 @@ class GraphRun:
     ) -> None:
         self.session, self.database, self.serde = session, database, serde
         self.turn, self.position = turn, position
+        # Set if the run belongs to an invocation in an actor's turn.
+        self.origin: CallOrigin | None = None
         # The steps of the model requests that have failed, and the exceptions of the tool calls.
         self.failed_requests: set[str] = set()
         self.tool_errors: dict[str, Exception] = {}

@@ -23,6 +23,7 @@ from .._json import digest
 from ..agents import steps
 from ..agents.previews import preview
 from ..errors import UsageError
+from .langgraph_carried import tool_call
 from .langgraph_scopes import began_in_older_sdk, invoked_scope
 from .langgraph_steps import ATTEMPTS, AddedStep, enclosing_kind, fingerprint
 from .langgraph_tasks import TaskScope
@@ -132,7 +133,8 @@ def install() -> None:
     def run(tool: BaseTool, tool_input: Any, *args: Any, **options: Any) -> Any:
         call = functools.partial(native_run, tool, tool_input, *args)
         scope = _scope_for(tool, ("func", "_run"))
-        return block(_call(scope, tool, call, tool_input, options)) if scope else call(**options)
+        with tool_call(tool, tool_input, options):
+            return block(_call(scope, tool, call, tool_input, options)) if scope else call(**options)
 
     @functools.wraps(native_arun)
     async def arun(tool: BaseTool, tool_input: Any, *args: Any, **options: Any) -> Any:
@@ -140,6 +142,7 @@ def install() -> None:
         inherits = type(tool)._arun is BaseTool._arun
         function = "coroutine" if getattr(tool, "coroutine", None) else "func"
         scope = _scope_for(tool, (function, "_run" if inherits else "_arun"))
-        return await (_call(scope, tool, call, tool_input, options) if scope else call(**options))
+        with tool_call(tool, tool_input, options):
+            return await (_call(scope, tool, call, tool_input, options) if scope else call(**options))
 
     BaseTool.run, BaseTool.arun = run, arun  # type: ignore[method-assign,assignment]

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 
 import ormsgpack
 
+from .langgraph_calls import CallLog
 from .langgraph_tables import Key, Tables, references
 
 
@@ -19,13 +20,17 @@ class UndoLog:
             "CREATE TABLE IF NOT EXISTS undo "
             "(number INTEGER PRIMARY KEY, turn, thread, namespace, id, rows, pending DEFAULT 0)"
         )
+        self.calls = CallLog(connection)
         # The turn whose writes are being logged.
         self.turn: int | None = None
         self.failed_turns: set[int] = set()
 
     def settle(self, turn: int) -> None:
         """Drop the entries of earlier turns. One that did not end by itself was skipped by an operator."""
-        self._undo("turn IN (SELECT turn FROM undo WHERE turn < ? AND pending)", turn)
+        skipped = "turn IN (SELECT turn FROM undo WHERE turn < ? AND pending)"
+        self.calls.undo(skipped, turn)
+        self.calls.settle(turn)
+        self._undo(skipped, turn)
         self._connection.execute("DELETE FROM undo WHERE turn < ?", (turn,))
 
     def end_turn(self, turn: int, kept: bool) -> None:
@@ -35,6 +40,7 @@ class UndoLog:
             self._connection.execute("UPDATE undo SET pending = 0")
         else:
             self.failed_turns.add(turn)
+            self.calls.undo("turn = ?", turn)
             self._undo("turn = ?", turn)
 
     def before_write(self, key: Key) -> None:
@@ -54,10 +60,12 @@ class UndoLog:
     def undo_invocation(self, thread: str, name: str) -> None:
         """Undo the writes to a thread since an invocation began, if it began in this turn."""
         if mark := self._mark(name):
+            self.calls.undo("invocation = ?", name)
             self._undo("thread = ? AND number > ?", thread, mark[0])
 
     def delete_thread(self, thread: str) -> None:
         """Make a thread's deletion final."""
+        self.calls.delete_thread(thread)
         self._connection.execute("DELETE FROM undo WHERE thread = ?", (thread,))
 
     def pinned(self) -> set[Key]:

@@ -20,6 +20,7 @@ from agents import (
 )
 from agents.models._retry_runtime import provider_managed_retries_disabled
 
+from ..agents.carried_calls import note_requests
 from ..agents.previews import preview
 from ..agents.scope import current
 from ..agents.session import Json
@@ -88,6 +89,7 @@ async def _run_request(request: Callable[[], Awaitable[Json]], args: Any, kwargs
 
     step = step_request(scope, "model", None, policy, _preview(arguments["input"]))
     record: Json = await run_model_step(scope, step, attempt, retries)
+    note_requests(scope, [(item.get("name"), item.get("call_id")) for item in record["output"]])
     return record
 
 

@@ -13,6 +13,7 @@ from agents.usage import deserialize_usage, serialize_usage
 
 from .._json import digest
 from ..agents.attempt import run_step
+from ..agents.carried_calls import tool_call
 from ..agents.pins import BOOKKEEPING
 from ..agents.previews import preview
 from ..agents.scope import Scope, current, labelled
@@ -51,7 +52,8 @@ class ToolCall:
         async def recorded(*_: object) -> Any:
             # The calls of one response run in parallel, so each gets a fiber.
             parent, identity = current(), digest([self._context.tool_call_id, self._arguments])
-            with parent.child(parent.claim(labelled(self._tool.name, identity), ordered=True)) as scope:
+            scope = parent.child(parent.claim(labelled(self._tool.name, identity), ordered=True))
+            with scope, tool_call(scope, self._tool.name, self._context.tool_call_id, self._arguments):
                 return await self._in_fiber(scope)
 
         # The library still tracks the call in this task. The timeout moves into the step.

@@ -8,6 +8,7 @@ from typing import Any
 from pydantic_ai import RunContext
 from pydantic_ai.durable_exec import DurableOperationId, ToolsetGetInstructionsId
 
+from ..agents.carried_calls import CALL_MEMO
 from ..agents.scope import Scope
 from ..agents.session import Json
 from ..errors import describe
@@ -36,6 +37,8 @@ class McpConnection:
     async def open_before(self, scope: Scope, step: str, options: Json) -> None:
         """Connect in a step of its own, because the tool call's `step` gets only one attempt."""
         if step in scope.session.history.sequences or not scope.session.replays:
+            return
+        if (memo := CALL_MEMO.get()) and memo.recall(step):
             return
         opened = False
 

@@ -14,6 +14,13 @@ from .session import VALUE_BYTES_MAX, Json, Session
 _CHANGES = "$prism.changes"
 
 
+def rename_step(recorded: Any, old: str, new: str) -> None:
+    """Make the changes in the recorded result of the step `old` count for the step `new`."""
+    record = recorded.get(_CHANGES) if isinstance(recorded, dict) else None
+    if isinstance(record, dict) and record.get("step") == digest(old):
+        record["step"] = digest(new)
+
+
 class Mutations:
     """The changes that one step makes to `arguments`. A path starts with an argument's name."""
 

@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from asyncio import AbstractEventLoop
 
     from .attribute_edits import AttributeEdits
+    from .carried_calls import CarriedCalls
     from .dispatcher import Dispatcher
     from .queries import Queries
     from .waits import Call
@@ -82,6 +83,7 @@ class Session:
         # During an `on_message` turn, functions that learn before its commit whether its changes are kept.
         self.turn_listeners: list[Callable[[bool], None]] | None = None
         self.attribute_edits: AttributeEdits | None = None
+        self.carried_calls: CarriedCalls | None = None
         # What adapters keep for the life of this run.
         self.adapter_state: dict[object, Any] = {}
         self._halted: str | None = None

@@ -13,13 +13,14 @@ from ..errors import ApiError, UsageError, describe, leaves, print_traceback
 from .actions import Action, Plan
 from .attribute_edits import AttributeEdits
 from .attributes import Attributes
+from .carried_calls import STATE_KEY, CarriedCalls
 from .fibers import commit_stash
 from .messages import Message, receive, reply
 from .queries import queries_of
 from .read_only import call_on_copy
 from .scope import Scope, current, reading_scope
 from .session import Json
-from .state_changes import apply_changes
+from .state_changes import apply_changes, assign
 
 if TYPE_CHECKING:
     from .actors import Method
@@ -60,7 +61,9 @@ class TurnLoop:
         self._scope: Scope = parent.child(parent.claim(_FIBER))
         saved = parent.session.started["stashes"].get(self._scope.path) or {"number": 0, "state": {}}
         self._scope.stash = saved["number"]
-        self._attributes = Attributes(actor, saved["state"], has_handler=self._handler is not None)
+        state = dict(saved["state"])
+        self._carried = CarriedCalls(state.pop(STATE_KEY, []))
+        self._attributes = Attributes(actor, state, has_handler=self._handler is not None)
 
     async def run(self) -> None:
         """Serve messages until the agent is cancelled."""
@@ -75,10 +78,12 @@ class TurnLoop:
     async def _turn(self, message: Message) -> None:
         exposed = self._methods.get(message.subject or "", self._handler)
         self._scope.session.turn_listeners = [] if exposed and exposed.takes_messages else None
+        self._scope.session.carried_calls = self._carried if self._handler else None
         try:
             outcome = {"result": await self._call(exposed, message)}
         except Exception as error:
             outcome = _failure(error)
+            self._carried.note_failure(error)
             if exposed and exposed.takes_messages:
                 self._attributes.roll_back()
         # If the result or the state cannot be saved, the turn must not look like a success.
@@ -142,16 +147,22 @@ class TurnLoop:
         update = self._attributes.update()
         for listener in self._scope.session.turn_listeners or ():
             listener("error" not in outcome)
+        is_atomic = self._scope.session.turn_listeners is not None
+        kept = self._carried.after_turn(rolled_back=is_atomic and "error" in outcome)
         if self._scope.session.has_turns:
-            await commit_stash(self._scope, {"changes": update.changes, "turn": outcome})
+            changes = list(update.changes)
+            if kept != self._carried.kept:
+                changes.append(assign([STATE_KEY], kept) if kept else {"path": [STATE_KEY], "delete": True})
+            await commit_stash(self._scope, {"changes": changes, "turn": outcome})
         else:
             # An older cluster takes the reply as a step, and the state only whole.
             if message.call:
                 await reply.aio(message, outcome.get("result"), error=outcome.get("error", {}).get("message"))
             state = copy.deepcopy(self._attributes.saved)
             apply_changes(state, copy.deepcopy(update.changes))
-            await commit_stash(self._scope, {"state": state})
+            await commit_stash(self._scope, {"state": {**state, STATE_KEY: kept} if kept else state})
         self._attributes.commit(update)
+        self._carried = CarriedCalls(kept)
 
 
 def _failure(error: Exception) -> Json:

@@ -8,6 +8,7 @@ from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Literal
 
 from .._dual import BLOCKING, Async
+from .carried_calls import CALL_MEMO
 
 if TYPE_CHECKING:
     from .attempt import LocalStep
@@ -61,10 +62,13 @@ class Waiting:
 
 async def perform(scope: Scope, call: Call) -> Json:
     """Return the call's reply at the same point of the program in every run."""
-    if not (scope.memo and call.kind == "step"):
+    memos = [memo for memo in (scope.memo, None if scope.attempt else CALL_MEMO.get()) if memo]
+    if not (memos and call.kind == "step"):
         return await _perform(scope, call)
-    step = scope.memo.recall(call.names[0]) or await _perform(scope, call)
-    scope.memo.remember(call.names[0], step)
+    recalled = next(filter(None, (memo.recall(call.names[0]) for memo in memos)), None)
+    step = recalled or await _perform(scope, call)
+    for memo in memos:
+        memo.remember(call.names[0], step)
     return step
 
 

@@ -44,6 +44,7 @@ export function durableModel(run: Run, given: unknown, kind: ModelKind, limits: 
           return recordable(run, attempt, response, limits);
         },
       });
+      run.noteRequests(parts ?? response.content);
       const restored = (all: Part[]) => all.map((part) => withUrl(part, (url) => new URL(url)));
       if (parts) return { ...response, stream: ReadableStream.from(restored(parts)) as ReadableStream<Part> };
       return response.content ? { ...response, content: restored(response.content) } : response;

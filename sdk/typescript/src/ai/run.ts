@@ -56,6 +56,19 @@ export class Run {
     if (this.failure) throw this.failure.error;
   }
 
+  /** Notes the tool calls among the parts of a model's response. */
+  noteRequests(parts: object[] = []): void {
+    for (const { type, toolName, toolCallId } of parts as { type: string; toolName: string; toolCallId: string }[]) {
+      if (type === "tool-call" && !this.scope.attempt) this.scope.turn?.carried.request(toolName, toolCallId);
+    }
+  }
+
+  /** Runs a tool call. If a failed turn has already run it, its steps get the outcomes that they had then. */
+  toolCall<T>(call: { tool: string; id: string; input: string }, body: () => T): T {
+    const { turn, attempt, prefix } = this.scope;
+    return turn && !attempt ? turn.carried.run(prefix, call, body) : body();
+  }
+
   /** Returns an ID that is the same in a replay. */
   readonly generateId = (): string => {
     const { namespace, name } = this.scope.session.started;

@@ -44,7 +44,7 @@ export function durableTools(run: Run, tools: Record<string, Tool | undefined>):
     const guarded: Execute = async (input, options) => {
       run.throwIfFailed();
       try {
-        return await call(input, options);
+        return await run.toolCall({ tool: name, id: options.toolCallId, input: jsonOf(input) ?? "" }, () => call(input, options));
       } catch (error) {
         const kind = error instanceof StepFailed ? error.kind : undefined;
         if (FATAL.some((type) => error instanceof type || kind === type.name)) run.failure ??= { error };

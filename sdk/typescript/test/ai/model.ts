@@ -10,7 +10,7 @@ import { Runner } from "prism/testing";
 
 export interface Scripted {
   text?: string;
-  calls?: { tool: string; item: string }[];
+  calls?: { tool: string; item: string; id?: string }[];
   status?: number;
   code?: string;
   headers?: Record<string, string>;
@@ -54,8 +54,8 @@ function respond(response: ServerResponse, scripted: Scripted, number: number, s
   if (scripted.disconnect) return void response.destroy();
   if (status) return void json({ error: { message: "scripted", type: code, code } });
   if (embedding) return void json({ data: [{ embedding }], usage: USAGE });
-  const tool_calls = calls?.map(({ tool, item }, index) => {
-    return { index, id: `call_${number}_${index}`, type: "function", function: { name: tool, arguments: JSON.stringify({ item }) } };
+  const tool_calls = calls?.map(({ tool, item, id }, index) => {
+    return { index, id: id ?? `call_${number}_${index}`, type: "function", function: { name: tool, arguments: JSON.stringify({ item }) } };
   });
   const finish_reason = calls ? "tool_calls" : "stop";
   if (!streams) return void json({ choices: [{ message: { role: "assistant", content: text, tool_calls }, finish_reason }], usage: USAGE });

@@ -1,0 +1,106 @@
+"""Keeps the outcomes of tool calls that an undo has made pending again.
+
+They are in the checkpointer's file instead of the actor's state, because a replay skips finished tasks.
+"""
+
+from __future__ import annotations
+
+import json
+import sqlite3
+from collections.abc import Collection
+from typing import NamedTuple
+
+from ..agents.carried_calls import CALLS_MAX
+from ..agents.session import Json
+
+# A later request or execution that was not undone makes an outcome obsolete.
+_SUPERSEDED = (
+    "EXISTS (SELECT 1 FROM tool_calls AS later WHERE later.number > tool_calls.number AND NOT later.undone "
+    "AND later.thread = tool_calls.thread AND later.call = tool_calls.call AND {})"
+)
+
+
+class CallOrigin(NamedTuple):
+    """The invocation in which a model requests a call, or a tool runs."""
+
+    turn: int
+    thread: str
+    invocation: str
+
+
+class CallLog:
+    """A row is the outcome of a call's step, or else a model's request. The caller holds the lock."""
+
+    def __init__(self, connection: sqlite3.Connection) -> None:
+        self._execute = connection.execute
+        self._execute(
+            "CREATE TABLE IF NOT EXISTS tool_calls (number INTEGER PRIMARY KEY, "
+            "turn, thread, invocation, call, arguments, step, name, outcome, error, undone DEFAULT 0)"
+        )
+
+    def request(self, origin: CallOrigin, call: str) -> None:
+        """Note a call that a model has requested."""
+        self._execute(
+            "INSERT INTO tool_calls (turn, thread, invocation, call) VALUES (?, ?, ?, ?)", (*origin, call)
+        )
+
+    def kept(self, origin: CallOrigin, call: str, arguments: str) -> Json | None:
+        """Return the undone outcomes of a call's steps, or `None` if this invocation has requested it."""
+        query = "SELECT 1 FROM tool_calls WHERE invocation = ? AND call = ? AND step IS NULL"
+        if self._execute(query, (origin.invocation, call)).fetchone():
+            return None
+        rows = self._execute(
+            "SELECT step, outcome FROM tool_calls WHERE undone AND thread = ? AND call = ? AND arguments = ? "
+            f"AND NOT {_SUPERSEDED.format('later.invocation != ?')} ORDER BY number",
+            (origin.thread, call, arguments, origin.invocation),
+        )
+        return {step: json.loads(outcome) for step, outcome in rows}
+
+    def keep(self, origin: CallOrigin, key: tuple[str, str, str], outcome: Json, error: bytes | None) -> None:
+        """Note the outcome of a call's step. A recalled failure takes the exception of the original."""
+        original = (
+            "SELECT error FROM tool_calls WHERE undone AND thread = ? AND call = ? AND arguments = ? "
+            "AND step = ? ORDER BY number DESC"
+        )
+        self._execute(
+            f"INSERT INTO tool_calls VALUES (NULL, ?, ?, ?, ?, ?, ?, ?, ?, coalesce(?, ({original})), 0)",
+            (*origin, *key, outcome["name"], json.dumps(outcome), error, origin.thread, *key),
+        )
+
+    def failure(self, name: str) -> bytes | None:
+        """Return the exception of a step whose failure was recalled."""
+        row = self._execute("SELECT error FROM tool_calls WHERE name = ?", (name,)).fetchone()
+        return row[0] if row else None
+
+    def allow_retries(self, steps: Collection[str]) -> None:
+        """Let failed steps run again."""
+        for name in steps:
+            same = "SELECT thread, call, step FROM tool_calls WHERE name = ?"
+            self._execute(f"DELETE FROM tool_calls WHERE (thread, call, step) IN ({same})", (name,))
+
+    def undo(self, condition: str, *values: object) -> None:
+        """Keep the selected outcomes for the calls' next execution, unless their requests are undone too."""
+        self._execute(
+            f"DELETE FROM tool_calls WHERE {condition} AND EXISTS (SELECT 1 FROM tool_calls AS request "
+            f"WHERE {condition} AND step IS NULL AND request.number <= tool_calls.number "
+            "AND request.thread = tool_calls.thread AND request.call = tool_calls.call)",
+            values * 2,
+        )
+        self._execute(f"UPDATE tool_calls SET undone = 1 WHERE {condition}", values)
+
+    def settle(self, turn: int) -> None:
+        """Drop the rows of earlier turns that no call can need, and those of the oldest calls."""
+        self._execute(
+            f"DELETE FROM tool_calls WHERE undone AND {_SUPERSEDED.format('later.turn < ?')}", (turn,)
+        )
+        self._execute("DELETE FROM tool_calls WHERE turn < ? AND NOT undone", (turn,))
+        latest = "SELECT max(number) FROM tool_calls GROUP BY thread, call, arguments, step, undone"
+        self._execute(f"DELETE FROM tool_calls WHERE undone AND number NOT IN ({latest})")
+        newest = "SELECT call FROM tool_calls WHERE turn < ? GROUP BY call ORDER BY max(number) DESC LIMIT ?"
+        self._execute(
+            f"DELETE FROM tool_calls WHERE turn < ? AND call NOT IN ({newest})", (turn, turn, CALLS_MAX)
+        )
+
+    def delete_thread(self, thread: str) -> None:
+        """Forget a thread's calls."""
+        self._execute("DELETE FROM tool_calls WHERE thread = ?", (thread,))

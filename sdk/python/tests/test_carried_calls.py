@@ -1,0 +1,171 @@
+"""An approved tool call runs once, although its turn fails and the rollback restores the approval."""
+
+# needs: frameworks
+
+import sys
+import unittest
+from pathlib import Path
+from typing import Any
+from unittest import mock
+
+sys.path.append(str(Path(__file__).resolve().parents[3] / "test/adapters"))
+
+import agents
+import mock_model
+import openai
+import pydantic_ai
+from langchain.agents import create_agent
+from langchain.agents.middleware import HumanInTheLoopMiddleware
+from langchain_openai import ChatOpenAI
+from langgraph.types import Command
+from pydantic_ai.models.openai import OpenAIChatModel
+from pydantic_ai.providers.openai import OpenAIProvider
+
+import prism
+import prism.openai_agents
+from prism.langgraph import PrismSaver, invoke
+from prism.pydantic_ai import PrismDurability
+from prism.testing import Runner
+
+agents.set_tracing_disabled(True)
+CALL, REFUSAL, ANSWER = {"calls": [{"tool": "pay", "item": "book"}]}, {"status": 400}, {"text": "Done."}
+
+
+@prism.step
+async def deliver() -> None:
+    """The process dies after this step, so that each turn is replayed."""
+
+
+class Cases:
+    def setUp(self):
+        self.runner = self.enterContext(Runner(timeout=120))
+        self.model = self.enterContext(mock_model.MockModel(lambda: 0))
+        # Every response uses the same call ID.
+        completion = mock_model._completion
+        self.enterContext(mock.patch.object(mock_model, "_completion", lambda _, it: completion(1, it)))
+        self.payments, self.error, self.catches = 0, None, False
+
+        async def pay(item: str) -> str:
+            """Pay for an item."""
+            self.payments += 1
+            if self.error:
+                raise self.error
+            return f"receipt-{self.payments}"
+
+        self.pay = pay
+
+    def start(self):
+        case = self
+
+        class Chat(prism.Actor):
+            saved: Any = None
+
+            @prism.on_message
+            async def answer(self, text: str) -> None:
+                try:
+                    self.saved = await case.chat(self.saved, text)
+                except openai.BadRequestError:
+                    if not case.catches:
+                        raise
+                finally:
+                    await deliver()
+
+        self.agent = self.runner.start(Chat)
+        self.say("buy", CALL)
+
+    def say(self, text, response, state="COMPLETED"):
+        self.model.load([response])
+        self.runner.crash_at("deliver")
+        self.agent.send(text)
+        self.runner.advance("1h")
+        self.assertEqual((self.agent.state, self.agent.turns[-1].state), ("WAITING", state))
+
+    def check_runs_once(self, sent):
+        self.start()
+        self.say("yes", REFUSAL, "FAILED")
+        self.say("yes", REFUSAL, "FAILED")
+        self.say("yes", ANSWER)
+        self.assertEqual(self.payments, 1)
+        self.assertIn(sent, self.model.requests[-1].body)
+
+    def test_a_later_approval_gets_the_result(self):
+        self.check_runs_once("receipt-1")
+        self.say("buy again", CALL)
+        self.say("yes", ANSWER)
+        self.assertEqual(self.payments, 2)
+
+    def test_a_later_approval_gets_the_error(self):
+        self.error = TimeoutError("no answer")
+        self.check_runs_once("no answer")
+        self.assertNotIn("StepFailed", self.model.requests[-1].body)
+
+    def test_an_error_that_failed_the_turn_is_not_kept(self):
+        self.start()
+        self.error = prism.PermanentError("no account")
+        self.say("yes", ANSWER, "FAILED")
+        self.error = None
+        self.say("yes", ANSWER)
+        self.assertIn("receipt-2", self.model.requests[-1].body)
+
+    def test_a_new_call_with_the_same_id_runs(self):
+        self.start()
+        self.say("yes", REFUSAL, "FAILED")
+        self.say("buy again", CALL)
+        self.say("yes", ANSWER)
+        self.assertEqual(self.payments, 2)
+
+
+class LangGraph(Cases, unittest.TestCase):
+    async def chat(self, saved, text):
+        model = ChatOpenAI(model="mock", base_url=self.model.url, api_key="unused", max_retries=0)
+        middleware = [HumanInTheLoopMiddleware({"pay": True})]
+        graph = create_agent(model, [self.pay], middleware=middleware, checkpointer=PrismSaver())
+        approval = Command(resume={"decisions": [{"type": "approve"}]})
+        await invoke.aio(graph, approval if text == "yes" else {"messages": [text]})
+
+    def test_a_refusal_that_the_program_catches(self):
+        self.catches = True
+        self.start()
+        self.say("yes", REFUSAL)
+        self.say("yes", ANSWER)
+        self.assertEqual(self.payments, 1)
+
+    def test_a_tool_that_is_the_programs_step(self):
+        @prism.step
+        def pay(item: str) -> str:
+            """Pay for an item."""
+            self.payments += 1
+            return f"receipt-{self.payments}"
+
+        self.pay = pay
+        self.check_runs_once("receipt-1")
+
+
+class PydanticAI(Cases, unittest.TestCase):
+    async def chat(self, saved, text):
+        agent = pydantic_ai.Agent(
+            OpenAIChatModel("mock", provider=OpenAIProvider(base_url=self.model.url, api_key="unused")),
+            name="chat",
+            tools=[pydantic_ai.Tool(self.pay, requires_approval=True)],
+            output_type=[str, pydantic_ai.DeferredToolRequests],
+            capabilities=[PrismDurability()],
+        )
+        if text != "yes":
+            return (await agent.run(text)).all_messages_json().decode()
+        history = pydantic_ai.ModelMessagesTypeAdapter.validate_json(saved)
+        results = pydantic_ai.DeferredToolResults(approvals={"call_1_0": True})
+        await agent.run(message_history=history, deferred_tool_results=results)
+
+
+class OpenAIAgents(Cases, unittest.TestCase):
+    async def chat(self, saved, text):
+        client = openai.AsyncOpenAI(base_url=self.model.url, api_key="unused")
+        tool = agents.function_tool(
+            self.pay, needs_approval=True, failure_error_function=lambda _, it: str(it)
+        )
+        agent = agents.Agent("chat", model=agents.OpenAIChatCompletionsModel("mock", client), tools=[tool])
+        if text != "yes":
+            return (await agents.Runner.run(agent, text)).to_state().to_string()
+        state = await agents.RunState.from_string(agent, saved)
+        state.approve(state.get_interruptions()[0])
+        await agents.Runner.run(agent, state)

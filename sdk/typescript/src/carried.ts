@@ -1,0 +1,105 @@
+// Keeps the outcomes of tool calls that a failed turn has run, and that its rollback makes pending again.
+//
+// A call is carried over if no model requested it in the turn that runs it, as when it waited for an approval.
+
+import { AsyncLocalStorage } from "node:async_hooks";
+
+import type { Change } from "./changes.ts";
+import { StepFailed, causes } from "./errors.ts";
+import { type Json, digest } from "./values.ts";
+import type { StepOutcome } from "./wire.ts";
+
+// Stashes hold this key.
+const STATE_KEY = "toolCalls";
+const CALLS_MAX = 100;
+const RESULT_BYTES_MAX = 1 << 20;
+const TOTAL_BYTES_MAX = 4 << 20;
+const TOO_LARGE = { code: "step_failed", message: "the call has run, but its result was too large to keep", kind: "ResultTooLarge" };
+
+interface KeptCall {
+  call: string;
+  input: string;
+  steps: Record<string, StepOutcome>;
+}
+
+/** The outcomes of one tool call's steps. */
+interface CallMemo {
+  recall(name: string): StepOutcome | undefined;
+  remember(step: StepOutcome): void;
+}
+
+const storage = new AsyncLocalStorage<CallMemo>();
+
+/** Returns the memo of the carried-over call that the calling code runs in. */
+export function callMemo(): CallMemo | undefined {
+  return storage.getStore();
+}
+
+const bytesOf = (value: unknown) => Buffer.byteLength(JSON.stringify(value));
+
+export class CarriedCalls {
+  #kept: KeptCall[];
+  #ran: KeptCall[] = [];
+  readonly #requested = new Set<string>();
+
+  constructor(stash: Json | undefined) {
+    this.#kept = (stash as Record<string, KeptCall[]> | undefined)?.[STATE_KEY] ?? [];
+  }
+
+  /** Notes a call that a model has requested in this turn. */
+  request(tool: string, id: string): void {
+    this.#requested.add(digest([tool, id]));
+  }
+
+  /** Runs a tool call, whose steps start with `prefix` and get the outcomes that they had in a failed turn. */
+  run<T>(prefix: string, { tool, id, input }: { tool: string; id: string; input: string }, body: () => T): T {
+    const call = digest([tool, id]);
+    if (this.#requested.has(call) || callMemo()) return body();
+    const entry: KeptCall = { call, input: digest(input), steps: {} };
+    const kept = this.#kept.find((other) => isSame(other, entry))?.steps ?? {};
+    entry.steps = { ...kept, ...this.#ran.find((other) => isSame(other, entry))?.steps };
+    this.#ran = [...this.#ran.filter((other) => !isSame(other, entry)), entry];
+    const remember = ({ name, state, result, error }: StepOutcome) => {
+      if (state !== "COMPLETED" && state !== "FAILED") return;
+      const fits = bytesOf(result ?? null) <= RESULT_BYTES_MAX;
+      const outcome = fits ? { name, state, result, error } : { name, state: "FAILED", error: TOO_LARGE };
+      entry.steps[name.slice(prefix.length)] = JSON.parse(JSON.stringify(outcome)) as StepOutcome;
+    };
+    const recall = (name: string) => {
+      const step = kept[name.slice(prefix.length)];
+      return step && { ...structuredClone(step), name };
+    };
+    return storage.run({ recall, remember }, body);
+  }
+
+  /** Lets a step whose own error has ended the turn run again, or the call could never succeed. */
+  noteFailure(error: unknown): void {
+    const fatal = causes(error).flatMap((cause) => (cause instanceof StepFailed ? [cause.step] : []));
+    for (const entry of this.#ran) {
+      entry.steps = Object.fromEntries(Object.entries(entry.steps).filter(([, { name }]) => !fatal.includes(name)));
+    }
+  }
+
+  /** Returns the additions to the stash that ends the turn. `commit` starts the next turn. */
+  update(rollsBack: boolean): { fields: Record<string, Json>; changes: Change[]; commit(): void } {
+    const unused = this.#kept.filter((entry) => !this.#ran.some((other) => isSame(other, entry)));
+    const kept = rollsBack
+      ? [...unused, ...this.#ran.filter(({ steps }) => Object.keys(steps).length > 0)]
+      : unused.filter(({ call }) => !this.#requested.has(call));
+    while (kept.length > CALLS_MAX || (this.#ran.length > 0 && bytesOf(kept) > TOTAL_BYTES_MAX)) kept.shift();
+    const [path, value] = [[STATE_KEY], kept as unknown as Json];
+    const isUnchanged = kept.length === this.#kept.length && kept.every((entry, at) => entry === this.#kept[at]);
+    return {
+      fields: kept.length > 0 ? { [STATE_KEY]: value } : {},
+      changes: isUnchanged ? [] : [kept.length > 0 ? { path, value } : { path, delete: true }],
+      commit: () => {
+        [this.#kept, this.#ran] = [kept, []];
+        this.#requested.clear();
+      },
+    };
+  }
+}
+
+function isSame(one: KeptCall, other: KeptCall): boolean {
+  return one.call === other.call && one.input === other.input;
+}

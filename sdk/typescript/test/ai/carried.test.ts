@@ -1,0 +1,90 @@
+// An approved tool call runs once, although its turn fails and the rollback restores the approval.
+
+import assert from "node:assert/strict";
+import { type TestContext, test } from "node:test";
+import { PermanentError, actor, step } from "prism";
+import { type ModelMessage, generateText, streamText, tool, withPolicy } from "prism/ai";
+import { z } from "zod";
+import { type Scripted, setUp } from "./model.ts";
+
+const [CALL, REFUSAL, ANSWER] = [{ calls: [{ tool: "pay", item: "book", id: "reused" }] }, { status: 400 }, { text: "Done" }];
+const deliver = step("deliver", () => null);
+
+async function start(context: TestContext, { streams = false, ownStep = false } = {}) {
+  const { runner, model, requests, load } = await setUp(context);
+  const bank = { payments: 0, error: undefined as Error | undefined };
+  const charge = () => {
+    bank.payments++;
+    if (bank.error) throw bank.error;
+    return `receipt-${bank.payments}`;
+  };
+  const recorded = step("charge", charge);
+  const pay = tool({ inputSchema: z.object({ item: z.string() }), needsApproval: true, execute: async () => (ownStep ? recorded() : charge()) });
+  const tools = { pay: ownStep ? withPolicy(pay, false) : pay };
+  const chat = runner.start(
+    actor("chat", {
+      init: () => ({ messages: [] as ModelMessage[], approvalId: "" }),
+      async onMessage(state, text: string) {
+        const approval = { type: "tool-approval-response", approvalId: state.approvalId, approved: true } as const;
+        if (text === "yes") state.messages.push({ role: "tool", content: [approval] });
+        else state.messages = [{ role: "user", content: text }];
+        try {
+          const options = { model, tools, messages: state.messages };
+          const result = streams ? streamText(options) : await generateText(options);
+          for (const part of await result.content) if (part.type === "tool-approval-request") state.approvalId = part.approvalId;
+          state.messages.push(...(await result.response).messages);
+        } finally {
+          await deliver();
+        }
+      },
+    }),
+  );
+  /** Each turn is replayed. */
+  const say = async (text: string, response: Scripted, state = "COMPLETED") => {
+    load([response]);
+    runner.crashAt("deliver");
+    const outcome = await chat.call("onMessage", text).then(
+      () => "COMPLETED",
+      () => "FAILED",
+    );
+    assert.equal(outcome, state);
+    return requests.at(-1)?.body ?? "";
+  };
+  await say("buy", CALL);
+  return { bank, say };
+}
+
+for (const options of [{}, { streams: true }, { ownStep: true }]) {
+  test(`a later approval gets the result of a failed turn's call, with ${JSON.stringify(options)}`, async (context) => {
+    const { bank, say } = await start(context, options);
+    await say("yes", REFUSAL, "FAILED");
+    await say("yes", REFUSAL, "FAILED");
+    assert.match(await say("yes", ANSWER), /receipt-1/);
+    assert.equal(bank.payments, 1);
+  });
+}
+
+test("a later approval gets the error of a failed turn's call", async (context) => {
+  const { bank, say } = await start(context);
+  bank.error = new Error("no answer");
+  await say("yes", REFUSAL, "FAILED");
+  assert.match(await say("yes", ANSWER), /no answer/);
+  assert.equal(bank.payments, 1);
+});
+
+test("a tool's error that failed the turn is not kept", async (context) => {
+  const { bank, say } = await start(context);
+  bank.error = new PermanentError("no account");
+  await say("yes", ANSWER, "FAILED");
+  bank.error = undefined;
+  assert.match(await say("yes", ANSWER), /receipt-2/);
+});
+
+for (const streams of [false, true]) {
+  test(`a new call with the ID of a kept one runs, with streams: ${streams}`, async (context) => {
+    const { say } = await start(context, { streams });
+    await say("yes", REFUSAL, "FAILED");
+    await say("buy again", CALL);
+    assert.match(await say("yes", ANSWER), /receipt-2/);
+  });
+}

@@ -64,7 +64,9 @@ class _Handler(BaseHTTPRequestHandler):
         elif self.path.endswith("/responses"):
             self._send(200, *mock_responses.render(number, response, json.loads(body).get("stream")))
         elif json.loads(body).get("stream"):
-            events = [*map(json.dumps, _chunks(_completion(number, response))), "[DONE]"]
+            chunks = [*map(json.dumps, _chunks(_completion(number, response)))]
+            endings = {None: [*chunks[1:], "[DONE]"], "early": [], "unmarked": chunks[1:], "bare": ["[DONE]"]}
+            events = [chunks[0], *endings[response.get("ends")]]
             text = "".join(f"data: {event}\n\n" for event in events)
             self._send(200, text, {"Content-Type": "text/event-stream"})
         else:

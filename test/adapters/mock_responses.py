@@ -54,6 +54,11 @@ def render(number: int, response: Json, stream: bool) -> tuple[str, Json]:
         ),
         {"type": "response.completed", "response": {**whole, "status": "completed"}},
     ]
+    if response.get("ends") == "early":
+        events.pop()
+    elif code := response.get("fails"):
+        failed = {**whole, "status": "failed", "error": {"code": code, "message": "scripted"}}
+        events[-1] = {"type": "response.failed", "response": failed}
     return "".join(f"data: {json.dumps(event)}\n\n" for event in events), {
         "Content-Type": "text/event-stream"
     }

@@ -23,6 +23,7 @@ from .langgraph_steps import AddedStep, Result, as_callers, enclosing_kind, fing
 from .langgraph_tasks import TaskScope
 from .langgraph_tools import own_policy
 from .langgraph_usage import charge
+from .openai_streams import whole_streams
 from .provider_errors import MODEL_POLICY, is_transient, retry_after, tool_step_policy
 
 LABEL = "model.request"
@@ -98,7 +99,8 @@ class ModelRequest:
     async def _attempt(self, function: Callable[[], Any]) -> Any:
         attempt, self._may_repeat = current_step(), False
         try:
-            result = await call_user(function)
+            with whole_streams():
+                result = await call_user(function)
         except Exception as error:
             if is_transient(error):
                 attempt.retry_after = retry_after(error)

@@ -13,6 +13,7 @@ from ..agents.session import Json
 from ..agents.steps import current_step
 from ..errors import PrismError, StepFailed
 from .failure_details import FailureDetails
+from .openai_streams import whole_streams
 from .provider_errors import is_permanent, retry_after
 
 _FIELD_BYTES_MAX = 64 << 10
@@ -38,7 +39,8 @@ async def run_model_step(
     async def attempt() -> Any:
         details.begin()
         try:
-            return await function()
+            with whole_streams():
+                return await function()
         except Exception as error:
             if can_retry(error):
                 current_step().retry_after = retry_after(error)

@@ -30,10 +30,13 @@ from .hosted_tools import HostedTools
 from .model_steps import run_model_step
 from .openai_agents_policies import policy_of_model, policy_of_tool, step_request
 from .openai_agents_responses import dump_response, dump_stream, load_events, load_response, usage_of
+from .provider_errors import INCOMPLETE_STREAM
 from .tokens import relay
 
 _SIGNATURE = inspect.signature(Model.get_response)
 _FAILURES = ("response.failed", "response.incomplete", "response.error", "error")
+# A stream has already sent the status 200, so it reports an outage with one of these codes.
+_OUTAGE_CODES = ("server_error", "server_is_overloaded", "rate_limit_exceeded", "slow_down")
 
 
 class DurableModel:
@@ -104,19 +107,27 @@ async def _read(stream: Any) -> Json:
                 items.append(event.item)
             elif event.type == "response.completed" or event.type in _FAILURES:
                 last = event
+                if _reports_outage(event):
+                    break  # The library would raise an error without the code.
     finally:
         if hasattr(stream, "aclose"):
             await stream.aclose()
     if last is None:
-        raise ConnectionError("the model's stream ended before its response was complete")
+        raise ConnectionError(INCOMPLETE_STREAM)
     if response := getattr(last, "response", None):
         report_usage(tokens=usage_of(response).total_tokens)
     control = getattr(last, "_agents_control", None)
     is_whole = last.type == "response.completed" or getattr(control, "checkpoint_reason", None)
     if not is_whole or getattr(control, "rejected", False):
         cause = response.error or response.incomplete_details if response else getattr(last, "message", "")
-        raise ModelBehaviorError(f"the model's stream ended with {last.type}: {cause}")
+        kind = ConnectionError if _reports_outage(last) else ModelBehaviorError
+        raise kind(f"the model's stream ended with {last.type}: {cause}")
     return dump_stream(last, items)
+
+
+def _reports_outage(event: Any) -> bool:
+    error = getattr(getattr(event, "response", event), "error", None) or event
+    return getattr(error, "code", None) in _OUTAGE_CODES
 
 
 def _preview(input: Any) -> str:

@@ -16,6 +16,7 @@ from ..agents.steps import StepPolicy
 
 # With the default backoff, these attempts span two minutes.
 MODEL_POLICY: StepPolicy = {"on_crash": "retry", "writes": False, "max_attempts": 10}
+INCOMPLETE_STREAM = "the model's stream ended before its response was complete"
 
 _QUOTA_CODES = {"insufficient_quota", "billing_error", "billing_hard_limit_reached"}
 _REFUSAL_TYPES = {"ModelQuotaExceededError", "ModelRequestRejectedError"}

@@ -34,6 +34,7 @@ from ..agents.session import Json
 from ..agents.steps import StepPolicy, current_step, report_usage
 from .hosted_tools import HostedTools, offers_mcp_server
 from .model_steps import run_model_step
+from .provider_errors import INCOMPLETE_STREAM
 from .pydantic_ai_mcp import McpConnection
 from .pydantic_ai_prompts import RUN_PROMPT
 from .pydantic_ai_tools import run_tool_step
@@ -81,9 +82,12 @@ class StepBackend(JournalCallableOperationBackend[StepPolicy]):
             executed = True
             if mcp:
                 await mcp.drop_if_broken()
-            payload = await body()
+            payload: Any = await body()
             if isinstance(operation_id, _CHARGED):
-                _charge(payload)
+                response = JSON_CODEC.load(ModelResponse, payload.get("response", payload))
+                _charge(response)
+                if _ended_early(response):
+                    raise ConnectionError(INCOMPLETE_STREAM)
             return payload
 
         scope, prompt = current(), RUN_PROMPT.get()
@@ -145,8 +149,13 @@ def _identity(operation: DurableOperationId, key: tuple[Any, ...]) -> list[objec
     return identity
 
 
-def _charge(payload: Any) -> None:
-    response = JSON_CODEC.load(ModelResponse, payload.get("response", payload))
+def _ended_early(response: ModelResponse) -> bool:
+    """Only the models whose provider always sends a final event report this state."""
+    reason = response.finish_reason or (response.provider_details or {}).get("finish_reason")
+    return response.state == "incomplete" and not reason
+
+
+def _charge(response: ModelResponse) -> None:
     cost = response.usage.cost
     if cost is None and response.model_name:
         with suppress(LookupError, ValueError):  # The library has no price for some models.

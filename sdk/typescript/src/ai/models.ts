@@ -4,7 +4,7 @@ import { gateway } from "ai";
 
 import type { Attempt } from "../attempt.ts";
 import { type HostedOptions, hostedPolicies } from "./hosted.ts";
-import { type ChunkTimeouts, type Part, charge, readParts, withUrl } from "./parts.ts";
+import { type ChunkTimeouts, type Part, charge, endedEarly, readParts, withUrl } from "./parts.ts";
 import type { Run } from "./run.ts";
 
 export type ModelKind = "languageModel" | "embeddingModel" | "imageModel" | "rerankingModel";
@@ -41,7 +41,7 @@ export function durableModel(run: Run, given: unknown, kind: ModelKind, limits: 
         send: async (attempt, abortSignal, accepted) => {
           const response = await send({ ...options, abortSignal });
           accepted();
-          return recordable(run, attempt, response, limits);
+          return recordable(run, attempt, response, limits, String(model.provider));
         },
       });
       run.noteRequests(parts ?? response.content);
@@ -63,11 +63,18 @@ export function durableModel(run: Run, given: unknown, kind: ModelKind, limits: 
 }
 
 /** Leaves out the raw HTTP exchange, which would store the whole conversation again with each request. */
-async function recordable(run: Run, attempt: Attempt, given: Response, limits: ChunkTimeouts): Promise<Response & { parts?: Part[] }> {
+async function recordable(
+  run: Run,
+  attempt: Attempt,
+  given: Response,
+  limits: ChunkTimeouts,
+  provider: string,
+): Promise<Response & { parts?: Part[] }> {
   const { stream, content, response, ...rest } = given;
   const stored = (all: Part[]) => all.map((part) => withUrl(part, String));
   if (stream) {
     const parts = await readParts(stream, attempt, limits, run.scope.session.environment.directory !== undefined);
+    if (endedEarly(parts, provider)) throw new Error("the model's stream ended before its response was complete");
     return { parts: stored(parts) };
   }
   charge(attempt, rest);

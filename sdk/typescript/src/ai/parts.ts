@@ -9,6 +9,7 @@ export interface Part {
   delta?: string;
   data?: unknown;
   error?: unknown;
+  finishReason?: { unified?: string; raw?: string };
   usage?: unknown;
   providerMetadata?: unknown;
 }
@@ -40,6 +41,19 @@ export async function readParts(stream: ReadableStream<Part>, attempt: Attempt, 
   } finally {
     reader.cancel().catch(() => undefined);
   }
+}
+
+/** Returns whether the provider's stream closed before its final event. */
+export function endedEarly(parts: Part[], provider: string): boolean {
+  const finish = parts.findLast(({ type }) => type === "finish");
+  // Providers send both parts. A test's model may send neither.
+  if (!finish) return parts[0]?.type === "stream-start";
+  const { unified, raw } = finish.finishReason ?? {};
+  const hasUsage = (finish.usage as { outputTokens?: { total?: number } } | undefined)?.outputTokens?.total !== undefined;
+  // Some Chat Completions servers never report a reason, but their usage comes last.
+  if (unified === "interrupted") return !(hasUsage && provider.endsWith(".chat"));
+  // Older providers lack `interrupted`, and leave this initial value.
+  return unified === "other" && raw === undefined && !hasUsage;
 }
 
 async function readWithin(reader: ReadableStreamDefaultReader<Part>, limit: number | undefined): Promise<{ value?: Part }> {

@@ -35,6 +35,25 @@ test("text goes to the step's stream, and a broken stream reaches the program on
   assert.equal(main.stream("model"), "Good day");
 });
 
+const finish = (unified: string, total?: number) => ({ type: "finish", finishReason: { unified }, usage: { inputTokens: {}, outputTokens: { total } } });
+for (const [name, provider, ending, expected] of [
+  ["is interrupted is retried", "mock.messages", [finish("interrupted", 1)], "2"],
+  ["has neither a reason nor usage is retried", "mock.chat", [finish("other")], "2"],
+  ["has no finish part is retried", "gateway", [], "2"],
+  ["ends with usage but no reason is whole", "mock.chat", [finish("interrupted", 1)], "1"],
+] as const) {
+  test(`a stream that ${name}`, async (context) => {
+    const { runner, model: base } = await setUp(context);
+    let count = 0;
+    const doStream = async () => {
+      const text = [{ type: "text-start", id: "a" }, { type: "text-delta", id: "a", delta: `${++count}` }, { type: "text-end", id: "a" }];
+      return { stream: ReadableStream.from([{ type: "stream-start", warnings: [] }, ...text, ...(count === 1 ? ending : [finish("stop")])]) };
+    };
+    const model = { specificationVersion: base.specificationVersion, provider, modelId: "mock", supportedUrls: {}, doStream } as unknown as typeof base;
+    assert.equal(await runner.start(replayed(() => streamText({ model, prompt }).text)).result(), expected);
+  });
+}
+
 test("a stream that stalls is retried after the library's chunk timeout", async (context) => {
   const { runner, model } = await setUp(context, { text: "Lost", breaks: "stall" }, { text: "Hi", breaks: "stall" });
   const main = runner.start(replayed(() => streamText({ model, prompt, maxRetries: 1, timeout: { chunkMs: 20 } }).text));

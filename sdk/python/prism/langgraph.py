@@ -22,16 +22,18 @@ require_supported("langgraph")
 from langchain_core.runnables import RunnableConfig
 
 from ._dual import Async, Operation
-from .adapters import langgraph_model_streams, langgraph_models, langgraph_tools
+from .adapters import langgraph_model_streams, langgraph_models, langgraph_store, langgraph_tools
 from .adapters.langgraph_invocation import Invocation
 from .adapters.langgraph_saver import PrismSaver
+from .adapters.langgraph_store import PrismStore
 from .agents.scope import current
 from .errors import UsageError
 
-__all__ = ["PrismSaver", "invoke"]
+__all__ = ["PrismSaver", "PrismStore", "invoke"]
 
 langgraph_models.install()
 langgraph_model_streams.install()
+langgraph_store.install()
 langgraph_tools.install()
 
 

@@ -57,6 +57,8 @@ def pin_prompt(parent: Scope, name: str, text: object) -> Prompt:
         scope = parent.child(runs.select(name))
     except UsageError as error:
         parent.session.halt(str(error))
+    if scope.path != name and parent.turn and parent.session.turn_listeners is not None:
+        parent.session.turn_listeners.append(runs.end_turn)
     step = scope.qualify("prompt")
     # Files and images are too large to record. The step still shows which runs overlap.
     prompt = Prompt(scope, text if isinstance(text, str) else None)

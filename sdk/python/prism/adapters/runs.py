@@ -13,6 +13,11 @@ from ..errors import UsageError
 _RUN_NAME = re.compile(r"(.*):[0-9a-f]{12}(@\d+)?(#\d+)?")
 _WAITS = ("receive:", "approval:", "sleep:")
 _FOLLOWERS_MAX = 20
+_STABLE_PROMPTS = "compute changing values, such as the time, in a @prism.step"
+
+
+class PromptChanged(ValueError):
+    """Fails a turn whose replay got the answer to another prompt."""
 
 
 @dataclass
@@ -105,11 +110,23 @@ class RecordedRuns:
             # The run itself and other recorded fibers may continue.
             elif fibers.issubset(ancestors(path)):
                 return (
-                    f"{name} could use the answer that the run {path} gave to another prompt; "
+                    f"the prompt of the run {path} differs from the recorded one, so {name} could use "
+                    "the answer to another prompt. An actor continues with its next message after "
+                    f"`prismctl agent resume NAME --skip-turn`. To keep prompts the same, {_STABLE_PROMPTS}. "
+                    "If an upgrade made the change, "
                     "put added runs and steps under `if prism.patched(NAME)`, "
                     "or write an edited prompt as `prism.pin(NAME, new, before=old)`"
                 )
         return None
+
+    def end_turn(self, kept: bool) -> None:
+        """Fail an `on_message` turn that `guard` would halt. Its rollback discards the doubtful answer."""
+        if kept and self.guard("stash", {"fiber": ""}):
+            raise PromptChanged(
+                f"after a restart, the prompt of the run {next(iter(self._unconfirmed))} differs from "
+                f"the recorded one; {_STABLE_PROMPTS}"
+            )
+        self._unconfirmed.clear()
 
     def _followers(self, run: _Run) -> list[str]:
         """Return the steps after a run up to the next wait, except those of parallel work."""

@@ -66,13 +66,10 @@ impl Json {
 /// Checks the depth of valid JSON. Returns the text without white space if it has any.
 fn compact(text: &str) -> Result<Option<String>, serde_json::Error> {
     let (mut compacted, mut copied) = (String::new(), 0);
-    let (mut depth, mut in_string) = (0, false);
-    let mut bytes = text.bytes().enumerate();
-    while let Some((at, byte)) = bytes.next() {
+    let (mut depth, mut at) = (0, 0);
+    while let Some(byte) = text.as_bytes().get(at) {
         match byte {
-            b'\\' => _ = bytes.next(),
-            b'"' => in_string = !in_string,
-            _ if in_string => {}
+            b'"' => at = closing_quote(text, at),
             b'[' | b'{' if depth == DEPTH_MAX => {
                 return Err(Error::custom(format_args!(
                     "the value is nested more than {DEPTH_MAX} levels deep"
@@ -86,8 +83,25 @@ fn compact(text: &str) -> Result<Option<String>, serde_json::Error> {
             }
             _ => {}
         }
+        at += 1;
     }
     Ok((copied > 0).then(|| compacted + &text[copied..]))
+}
+
+/// Finds the end of the string that opens at `start` in valid JSON.
+pub(super) fn closing_quote(text: &str, start: usize) -> usize {
+    let (bytes, mut at) = (text.as_bytes(), start + 1);
+    while let Some(offset) = bytes
+        .get(at..)
+        .and_then(|rest| memchr::memchr2(b'"', b'\\', rest))
+    {
+        at += offset;
+        if bytes[at] == b'"' {
+            return at;
+        }
+        at += 2;
+    }
+    bytes.len()
 }
 
 fn write_canonical(text: &str, out: &mut String) {

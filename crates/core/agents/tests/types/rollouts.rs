@@ -386,9 +386,10 @@ fn a_turn_that_broke_the_earlier_version_does_not_halt_the_next() {
     let id = w.wake("alice");
     w.begin_turn(id);
     w.call(id, fail());
+    w.end(id, crash());
     w.settle(deploy("v2"));
     w.run(resume(id, None));
-    w.restart(id);
+    w.start(id);
     assert_eq!(w.version(id), 2);
     w.call(id, fail());
     assert!(!w.is_halted());

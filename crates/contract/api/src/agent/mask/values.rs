@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::SecretMask;
 use crate::agent::Json;
+use crate::agent::json::closing_quote;
 
 /// What masking has removed from one value.
 #[derive(Default, Serialize, Deserialize)]
@@ -57,23 +58,16 @@ impl SecretMask {
     pub fn json(&self, json: &Json) -> Option<(Json, MaskedParts)> {
         let text = Some(json.as_str()).filter(|_| !self.is_empty())?;
         let (mut masked, mut parts) = (String::new(), MaskedParts::default());
-        let (mut opening, mut copied) = (None, 0);
-        let mut bytes = text.bytes().enumerate();
-        while let Some((at, byte)) = bytes.next() {
-            match (byte, opening) {
-                (b'\\', _) => _ = bytes.next(),
-                (b'"', None) => opening = Some(at),
-                (b'"', Some(start)) => {
-                    opening = None;
-                    let original = &text[start..=at];
-                    if let Some(literal) = self.string_literal(original, &mut parts.secrets) {
-                        masked.push_str(&text[copied..start]);
-                        parts.add(masked.len(), literal.as_str(), original);
-                        masked.push_str(literal.as_str());
-                        copied = at + 1;
-                    }
-                }
-                _ => {}
+        let (mut next, mut copied) = (0, 0);
+        while let Some(offset) = memchr::memchr(b'"', &text.as_bytes()[next..]) {
+            let start = next + offset;
+            next = closing_quote(text, start) + 1;
+            let original = &text[start..next];
+            if let Some(literal) = self.string_literal(original, &mut parts.secrets) {
+                masked.push_str(&text[copied..start]);
+                parts.add(masked.len(), literal.as_str(), original);
+                masked.push_str(literal.as_str());
+                copied = next;
             }
         }
         (copied > 0).then(|| {

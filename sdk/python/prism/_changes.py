@@ -8,6 +8,7 @@ import sys
 from collections import deque
 from collections.abc import Iterator
 from enum import Enum
+from itertools import islice
 from operator import is_
 from types import SimpleNamespace
 from typing import Any
@@ -47,6 +48,16 @@ def _entries(value: Any) -> dict[Any, Any] | list[Any]:
         return {}
     names = [*getattr(value, "__dict__", ()), *getattr(value, "__dataclass_fields__", ())]
     return {name: getattr(value, name, None) for name in names if not name.startswith("_")}
+
+
+def children(value: Any, limit: int | None = None) -> list[tuple[Any, Any]]:
+    """Return the keys and values of an object's ordered entries, or of a collection's last `limit`."""
+    if isinstance(value, (list, tuple, deque)):
+        last = zip(range(len(value) - 1, -1, -1), reversed(value))
+        return list(islice(last, limit))[::-1]
+    if isinstance(value, dict):
+        return list(islice(reversed(value.items()), limit))[::-1]
+    return [] if isinstance(value, set) else list(dict(_entries(value)).items())
 
 
 def is_small(value: Any) -> bool:
@@ -138,8 +149,8 @@ def lookup(target: Any, path: tuple[Any, ...]) -> Any:
     return target
 
 
-def assign(target: Any, path: tuple[Any, ...], value: Any = ABSENT) -> None:
-    """Set or remove an entry. An equal entry keeps its identity."""
+def assign(target: Any, path: tuple[Any, ...], value: Any = ABSENT, *, exact: bool = False) -> None:
+    """Set or remove an entry. An equal entry keeps its identity, unless `exact` is set."""
     target, key = lookup(target, path[:-1]), path[-1]
     if isinstance(target, set):
         (target.discard if value is ABSENT else target.add)(key)
@@ -149,16 +160,16 @@ def assign(target: Any, path: tuple[Any, ...], value: Any = ABSENT) -> None:
                 target.pop()
         elif key == len(target):
             target.append(value)
-        elif _differs(target[key], value):
+        elif exact or _differs(target[key], value):
             target[key] = value
     elif isinstance(target, dict):
         if value is ABSENT:
             target.pop(key, None)
-        elif _differs(target.get(key, ABSENT), value):
+        elif exact or _differs(target.get(key, ABSENT), value):
             target[key] = value
     elif value is ABSENT:
         vars(target).pop(key, None)
-    elif _differs(getattr(target, key, ABSENT), value):
+    elif exact or _differs(getattr(target, key, ABSENT), value):
         object.__setattr__(target, key, value)
         getattr(target, "__pydantic_fields_set__", set()).add(key)
 

@@ -51,6 +51,56 @@ class Shop(prism.Actor):
         return [sorted(self.cart), sorted(self.log), self.count]
 
 
+class Board(prism.Actor):
+    tasks: list[dict[str, int]] = []
+
+    @prism.step(ignore=["self"])
+    def edit(self, how: str) -> None:
+        if how == "insert":
+            self.tasks.insert(0, {"n": 2})
+        elif how == "filter":
+            self.tasks = self.tasks[1:]
+        elif how == "vars":
+            vars(self)["total"] = 7
+        else:
+            self._alias.append({})
+
+    @prism.on_message
+    def chat(self, how: str) -> list[int]:
+        self.tasks = self._alias = [{"n": n} for n in range(250 if how == "alias" else 2)]
+        mine = self.tasks[1]
+        if how == "stash":
+            with prism.fiber("f", 0) as fiber:
+                self.edit("insert")
+                fiber.stash(1)
+        self.edit(how)
+        mine["n"] = 9
+        prism.sleep(1)
+        return [task["n"] for task in self.tasks]
+
+
+class ReferencesTest(unittest.TestCase):
+    def replayed(self, how):
+        with Runner() as runner:
+            agent = runner.start(Board)
+            call = agent.start_call("chat", how)
+            agent.replay()
+            runner.advance("1m")
+            return call.result()
+
+    def test_a_moved_item_keeps_its_identity(self):
+        self.assertEqual((self.replayed("insert"), self.replayed("filter")), ([2, 0, 9], [9]))
+
+    def test_a_change_that_bypasses_the_actor_fails_the_replay(self):
+        for how in "alias", "vars":
+            with self.subTest(how), self.assertRaisesRegex(prism.StepFailed, "cannot save Board"):
+                self.replayed(how)
+
+    def test_a_stash_that_would_drop_a_change_is_refused(self):
+        with self.assertRaisesRegex(prism.StepFailed, "a stash would drop"):
+            self.replayed("stash")
+
+
 class AttributeEditsTest(unittest.TestCase):
     def replayed(self, *texts):
         with Runner() as runner:

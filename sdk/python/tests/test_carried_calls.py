@@ -48,6 +48,7 @@ class Cases:
         async def pay(item: str) -> str:
             """Pay for an item."""
             self.payments += 1
+            self.actor.paid.append(item)
             if self.error:
                 raise self.error
             return f"receipt-{self.payments}"
@@ -59,9 +60,11 @@ class Cases:
 
         class Chat(prism.Actor):
             saved: Any = None
+            paid: list[str] = []  # noqa: RUF012
 
             @prism.on_message
             async def answer(self, text: str) -> None:
+                case.actor = self
                 try:
                     self.saved = await case.chat(self.saved, text)
                 except openai.BadRequestError:
@@ -90,6 +93,8 @@ class Cases:
 
     def test_a_later_approval_gets_the_result(self):
         self.check_runs_once("receipt-1")
+        self.assertNotIn("$prism", self.model.requests[-1].body)
+        self.assertEqual(self.actor.paid, ["book"])
         self.say("buy again", CALL)
         self.say("yes", ANSWER)
         self.assertEqual(self.payments, 2)
@@ -128,6 +133,7 @@ class LangGraph(Cases, unittest.TestCase):
         self.start()
         self.say("yes", REFUSAL)
         self.say("yes", ANSWER)
+        self.assertEqual(self.actor.paid, ["book"])
         self.assertEqual(self.payments, 1)
 
     def test_a_tool_that_is_the_programs_step(self):

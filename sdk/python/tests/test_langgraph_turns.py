@@ -49,6 +49,29 @@ class Turns(Case):
         self.assertEqual(second.call("chat", "other"), ["other", "ok"])
         self.assertEqual(first.call("chat", "two"), ["one", "ok", "two", "ok"])
 
+    def test_a_tool_that_changes_an_attribute_gets_the_answer_to_its_interrupt(self):
+        class Shop(prism.Actor):
+            cart: list[str] = []  # noqa: RUF012
+
+            @prism.step(ignore=["self"])
+            def reserve(self) -> None:
+                self.cart.append("tea")
+
+            def buy(self) -> str:
+                """Buy."""
+                self.reserve()
+                return interrupt("sure?")
+
+            @prism.on_message
+            def chat(self, text: str) -> list[object]:
+                model = Model(answer=lambda it: it[-1].content if it[-1].type == "tool" else [("buy", {})])
+                given = Command(resume=text) if text == "yes" else {"messages": [text]}
+                return [invoke(assistant(model, tool(self.buy)), given)["messages"][-1].content, self.cart]
+
+        agent = self.runner.start(Shop)
+        agent.call("chat", "buy")
+        self.assertEqual(agent.call("chat", "yes"), ["yes", ["tea"]])
+
     def test_a_tool_of_a_finished_node_keeps_its_change_to_an_attribute(self):
         class Shop(prism.Actor):
             cart: list[str] = []  # noqa: RUF012

@@ -30,6 +30,14 @@ class UnknownFieldsTest(unittest.TestCase):
         after_turns(saved, lambda it: setattr(it.users["a"], "name", "Eve"), lambda it: it.users.pop("b"))
         self.assertEqual(saved, {"users": {"a": {"name": "Eve", "paid": 1}}})
 
+    def test_a_new_object_does_not_get_them(self):
+        saved = {"users": {"a": {"name": "Ada", "paid": 1}}, "queue": [{"name": "Bob", "paid": 2}]}
+        after_turns(
+            saved, lambda it: it.users.update(a=User("Eve")), lambda it: it.queue.insert(0, User("Bob"))
+        )
+        queue = [{"name": "Bob"}, {"name": "Bob", "paid": 2}]
+        self.assertEqual(saved, {"users": {"a": {"name": "Eve"}}, "queue": queue})
+
     def test_they_move_with_their_list_items(self):
         queue = [{"name": str(number), "paid": number} for number in range(300)]
         saved = after_turns(

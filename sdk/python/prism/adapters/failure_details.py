@@ -10,6 +10,7 @@ from typing import Any
 from .._dual import block
 from .._json import digest
 from ..agents.attempt import run_step
+from ..agents.attribute_records import split_record
 from ..agents.pins import BOOKKEEPING
 from ..agents.scope import Scope, current, labelled
 from ..agents.steps import current_step
@@ -39,7 +40,7 @@ class FailureDetails:
         if self._executed or self._step not in self._session.history.sequences:
             return self._value
         name = f"{self._step}/{_name(self._fetch(self._step)['attempt'])}"
-        return self._fetch(name).get("result") if name in self._session.history.sequences else None
+        return split_record(self._fetch(name))[0] if name in self._session.history.sequences else None
 
     def _fetch(self, name: str) -> dict[str, Any]:
         # Blocking keeps other tasks from overtaking this one, which they did not in the first run.

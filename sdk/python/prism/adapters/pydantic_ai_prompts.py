@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 
 from .._dual import block
 from ..agents.attempt import run_step
+from ..agents.attribute_records import split_record
 from ..agents.pins import BOOKKEEPING
 from ..agents.scope import Scope, current
 from ..agents.session import Json
@@ -64,6 +65,6 @@ def pin_prompt(parent: Scope, name: str, text: object) -> Prompt:
     prompt = Prompt(scope, text if isinstance(text, str) else None)
     prompt.needs_step = step in history or scope.path not in runs
     if scope.path != name and step in history.sequences:
-        prompt.text = block(scope.session.send("wait", {"steps": [step]})).get("result")
+        prompt.text = split_record(block(scope.session.send("wait", {"steps": [step]})))[0]
         prompt.edited = prompt.text is not None
     return prompt

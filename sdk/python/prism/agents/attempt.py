@@ -23,7 +23,8 @@ from ..errors import (
     describe,
     print_traceback,
 )
-from .attribute_edits import split_record
+from .attribute_records import split_record
+from .carried_calls import CALL_MEMO
 from .mutations import Mutations
 from .policy import Duration, prepare, seconds, span
 from .scope import Scope
@@ -117,10 +118,12 @@ async def run_step(
     call = Call("step", [request["name"]], local.run, suspends="backoff" in request, local=local)
     call.passive = not local.writes and "timeout" not in request
     try:
-        recorded, record = split_record(request["name"], result_of(await perform(scope, call)))
-        result = local.mutations.restore(recorded)
-        if record and (edits := scope.session.attribute_edits):
-            edits.restore(record, is_nested=bool(scope.attempt), is_skippable=bool(scope.memo))
+        step = {**await perform(scope, call), "name": request["name"]}
+        result = local.mutations.restore(result_of(step))
+        if (record := split_record(step)[1]) and (edits := scope.session.attribute_edits):
+            edits.restore(step["name"], record, is_nested=bool(scope.attempt), is_skippable=bool(scope.memo))
+            if CALL_MEMO.get():
+                edits.note_carried(record)
         return result
     except StepFailed as error:
         if not isinstance(error, StepCancelled):

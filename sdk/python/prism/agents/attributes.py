@@ -110,7 +110,7 @@ class Attributes:
             return None
         if edit := loaded.edit_end([name], saved, value):
             return edit
-        return Edit(changes_between([name], saved, loaded.keep_unknown_fields(saved, self._store(name))), 0)
+        return Edit(changes_between([name], saved, loaded.keep_unknown_fields(value, self._store(name))), 0)
 
     def _rebuild(self, name: str, kept: int) -> None:
         if name not in self._loaded:

@@ -49,6 +49,8 @@ class Fiber(Generic[T]):
         """Save `state` and the directory, and drop the fiber's finished steps except `keep`."""
         current().check_can_save("a stash")
         scope = self._scope
+        if scope.session.attribute_edits:
+            scope.session.attribute_edits.check_stash(scope.prefix)
         try:
             text = dumps(store(self._hint, state))
         except TypeError as error:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import copy
 import re
 
+from .mutations import rename_step
 from .session import Json
 
 _RESTARTS = re.compile(r"\++(?=/|$)")
@@ -27,12 +28,15 @@ class StepMemo:
 
     def recall(self, name: str) -> Json | None:
         """Return the outcome of a step that a stash has dropped."""
-        return copy.deepcopy(self._dropped.get(self.relative(name)))
+        if not (step := copy.deepcopy(self._dropped.get(self.relative(name)))):
+            return None
+        rename_step(step.get("result"), step.get("name", name), name)
+        return {**step, "name": name}
 
     def remember(self, name: str, step: Json) -> None:
         """Keep an outcome, unless it belongs to a fiber that stashes."""
         if step["state"] in ("COMPLETED", "FAILED") and "@" not in (key := self.relative(name)):
-            self.steps[key] = copy.deepcopy(step)
+            self.steps[key] = {**copy.deepcopy(step), "name": name}
 
     def dump(self) -> Json:
         """Return the `saved` argument of the task's next execution."""

@@ -8,6 +8,7 @@ from typing import Any
 from .._changes import ABSENT, SCALARS, Change, Snapshot, assign, dump, fingerprint, load, lookup
 from .._json import digest, dumps
 from ..errors import describe
+from .attribute_records import split_record
 from .interference import Interference
 from .session import VALUE_BYTES_MAX, Json, Session
 
@@ -16,9 +17,10 @@ _CHANGES = "$prism.changes"
 
 def rename_step(recorded: Any, old: str, new: str) -> None:
     """Make the changes in the recorded result of the step `old` count for the step `new`."""
-    record = recorded.get(_CHANGES) if isinstance(recorded, dict) else None
-    if isinstance(record, dict) and record.get("step") == digest(old):
-        record["step"] = digest(new)
+    result, attributes = split_record({"name": old, "result": recorded})
+    for record in attributes, result.get(_CHANGES) if isinstance(result, dict) else None:
+        if isinstance(record, dict) and record.get("step") == digest(old):
+            record["step"] = digest(new)
 
 
 class Mutations:

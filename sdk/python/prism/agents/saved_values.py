@@ -14,7 +14,7 @@ from .._json import restore_recorded, store
 from .session import Json
 from .snapshots import ListSnapshot, Snapshot
 from .state_changes import splice
-from .unknown_fields import with_unknown_fields
+from .unknown_fields import UnknownFields
 
 # After a start, this many of a list's oldest items show whether an upgrade has changed their class.
 _SAMPLE_ITEMS = 8
@@ -56,7 +56,7 @@ class SavedValue:
         # Whether the value has been saved since the start. A field that an upgrade has added gets a
         # default, which may differ in the next process unless it is saved.
         self.is_verified = False
-        self._may_have_unknown_fields = True
+        self._unknown: UnknownFields | None = None
 
     def load(self, stored: Any, kept: int) -> Any:
         """Return the value. The first `kept` items of a list are those that the last call returned."""
@@ -69,6 +69,9 @@ class SavedValue:
                 return self.load(stored, 0)
         else:
             value = self._decode(stored)
+        # Only the state that this process started with can bring fields of another version.
+        if self._unknown is None or self._unknown.by_id:
+            self._find_unknown_fields(value, stored, kept)
         if self._splits and type(value) is list and len(value) == len(_array_in([], stored)[1] or ()):
             self._items, self._list, self._whole = list(value), self._list or ListSnapshot(), None
             self._list.update(value, kept)
@@ -97,25 +100,32 @@ class SavedValue:
         rest = self._encode_items(value[kept:], is_adapted)
         if rest is None:
             return None
-        if kept < len(items):
-            old, new = ({ADAPTED: part} if is_adapted else part for part in (items[kept:], rest))
-            rest = _array_in([], self.keep_unknown_fields(old, new, is_whole=False))[1] or []
+        if rest:
+            new = {ADAPTED: rest} if is_adapted else rest
+            rest = _array_in([], self.keep_unknown_fields(value[kept:], new))[1] or []
         return Edit(splice(path, kept, items[kept:], rest), kept)
 
-    def keep_unknown_fields(self, stored: Any, new: Any, *, is_whole: bool = True) -> Any:
-        """Return the JSON form `new`, with the fields of `stored` that only another version knows."""
-        if not self._may_have_unknown_fields or stored == new:
+    def keep_unknown_fields(self, value: Any, new: Any) -> Any:
+        """Return `new`, the JSON form of `value`, with the fields that only another version knows."""
+        if not (self._unknown and self._unknown.by_id):
             return new
         with suppress(Exception):  # Validators are the program's code.
-            known = encode(self._hint, self._decode(stored))
-            if is_whole and with_unknown_fields(stored, known, known) == known:
-                self._may_have_unknown_fields = False
-                return new
-            merged = with_unknown_fields(stored, known, new)
+            self._unknown.add(value, merged := decode_copy(Any, new))
             # A validator that migrates an old field would overwrite the new one at every load.
             if merged != new and encode(self._hint, self._decode(merged)) == new:
                 return merged
         return new
+
+    def _find_unknown_fields(self, value: Any, stored: Any, kept: int) -> None:
+        unknown = self._unknown = self._unknown or UnknownFields()
+        unknown.keep(kept)
+        items = _array_in([], stored)[1]
+        with suppress(Exception):  # Hints are the program's code.
+            if type(value) is list and items and len(value) == len(items):
+                for index in range(kept, len(items)):
+                    unknown.find(value[index], items[index], index)
+            else:
+                unknown.find(value, stored)
 
     def _encode_items(self, items: list[Any], is_adapted: bool) -> list[Any] | None:
         """Encode a part of the list in the format of the rest."""

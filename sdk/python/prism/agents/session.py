@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, NoReturn, Protocol
 from .._dual import BLOCKING, block, pause
 from .._json import dumps
 from ..errors import ApiError, Cancelled, StepCancelled, StepFailed, StepTimeout, Stopped, UsageError
+from .attribute_records import split_record
 from .cancellations import NAMES_MAX, Cancellations, is_cancelled
 from .history import History
 from .receivers import Receivers
@@ -232,7 +233,7 @@ def _raise_unless_transient(status: int, content: bytes) -> None:
 def result_of(step: Json) -> Any:
     """Return the result of a finished step, or raise its error."""
     if step["state"] == "COMPLETED":
-        return step.get("result")
+        return split_record(step)[0]
     if is_cancelled(step):
         raise StepCancelled(step["name"], "step_cancelled", "the program cancelled it")
     code, message = step["error"]["code"], step["error"]["message"]

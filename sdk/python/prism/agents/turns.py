@@ -11,7 +11,7 @@ from .._dual import BLOCKING, call_user
 from .._json import untagged
 from ..errors import ApiError, UsageError, describe, leaves, print_traceback
 from .actions import Action, Plan
-from .attribute_edits import AttributeEdits
+from .attribute_edits import UNDONE_KEY, AttributeEdits
 from .attributes import Attributes
 from .carried_calls import STATE_KEY, CarriedCalls
 from .fibers import commit_stash
@@ -63,6 +63,8 @@ class TurnLoop:
         self._scope.stash = saved["number"]
         state = dict(saved["state"])
         self._carried = CarriedCalls(state.pop(STATE_KEY, []))
+        self._undone: list[str] = state.pop(UNDONE_KEY, [])
+        self._edits: AttributeEdits | None = None
         self._attributes = Attributes(actor, state, has_handler=self._handler is not None)
 
     async def run(self) -> None:
@@ -103,7 +105,8 @@ class TurnLoop:
         if exposed.takes_messages and scope.session.replays:
             # A step that keeps failing ends this turn, instead of holding up the next messages.
             scope.step_defaults = {**defaults, "on_exhausted": "raise"}
-            scope.session.attribute_edits = AttributeEdits(self._actor, scope.turn.number)
+            self._edits = AttributeEdits(self._actor, scope.turn.number, self._undone)
+            scope.session.attribute_edits = self._edits
         try:
             result = await self._invoke(exposed, message)
             if scope.session.attribute_edits:
@@ -148,11 +151,15 @@ class TurnLoop:
         for listener in self._scope.session.turn_listeners or ():
             listener("error" not in outcome)
         is_atomic = self._scope.session.turn_listeners is not None
-        kept = self._carried.after_turn(rolled_back=is_atomic and "error" in outcome)
+        rolled_back = is_atomic and "error" in outcome
+        kept = self._carried.after_turn(rolled_back=rolled_back)
+        undone = self._edits.undone_after_turn(rolled_back=rolled_back) if self._edits else self._undone
+        reserved: Json = {STATE_KEY: kept, UNDONE_KEY: undone}
         if self._scope.session.has_turns:
             changes = list(update.changes)
-            if kept != self._carried.kept:
-                changes.append(assign([STATE_KEY], kept) if kept else {"path": [STATE_KEY], "delete": True})
+            for (key, new), old in zip(reserved.items(), (self._carried.kept, self._undone)):
+                if new != old:
+                    changes.append(assign([key], new) if new else {"path": [key], "delete": True})
             await commit_stash(self._scope, {"changes": changes, "turn": outcome})
         else:
             # An older cluster takes the reply as a step, and the state only whole.
@@ -160,9 +167,10 @@ class TurnLoop:
                 await reply.aio(message, outcome.get("result"), error=outcome.get("error", {}).get("message"))
             state = copy.deepcopy(self._attributes.saved)
             apply_changes(state, copy.deepcopy(update.changes))
-            await commit_stash(self._scope, {"state": {**state, STATE_KEY: kept} if kept else state})
+            state.update({key: value for key, value in reserved.items() if value})
+            await commit_stash(self._scope, {"state": state})
         self._attributes.commit(update)
-        self._carried = CarriedCalls(kept)
+        self._carried, self._undone, self._edits = CarriedCalls(kept), undone, None
 
 
 def _failure(error: Exception) -> Json:

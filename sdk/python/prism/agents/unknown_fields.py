@@ -2,34 +2,75 @@
 
 from __future__ import annotations
 
-from collections import defaultdict, deque
+import functools
+from collections.abc import Iterator
 from typing import Any
 
-from .._hints import ADAPTED, TAG
-from .._json import dumps
+from .._changes import SCALARS
+from .._hints import ADAPTED, TAG, VALUE, is_record
+from .._models import stored_fields
+from .session import Json
 
 
-def with_unknown_fields(saved: Any, known: Any, new: Any) -> Any:
-    """Add to `new` the fields that `saved` lost when it was loaded, and encoded again as `known`."""
-    saved, known = _unwrapped(saved), _unwrapped(known)
-    if saved == known:
-        return new
-    if isinstance(new, dict) and ADAPTED in new:
-        return {ADAPTED: with_unknown_fields(saved, known, new[ADAPTED])}
-    if all(isinstance(it, dict) for it in (saved, known, new)) and known.get(TAG) == new.get(TAG):
-        merged = {key: with_unknown_fields(saved.get(key), known.get(key), new[key]) for key in new}
-        # With other keys, the value is of another class.
-        if known.keys() == new.keys():
-            merged.update({key: saved[key] for key in saved if key not in known and key != TAG})
-        return merged
-    if all(isinstance(it, list) for it in (saved, known, new)) and len(saved) == len(known):
-        # Items can move, so only an equal item is known to be the same one.
-        items: dict[bytes, deque[Any]] = defaultdict(deque)
-        for before, item in zip(saved, known):
-            items[dumps(item)].append(with_unknown_fields(before, item, item))
-        return [same.popleft() if (same := items.get(dumps(item))) else item for item in new]
-    return new
+class UnknownFields:
+    """The fields that objects lost when they were loaded. An object that replaces one does not get them."""
+
+    def __init__(self) -> None:
+        # Holding each object keeps its ID from being reused.
+        self.by_id: dict[int, tuple[Any, Json, int]] = {}
+
+    def keep(self, count: int) -> None:
+        """Forget all objects but those in the first `count` items of a list."""
+        self.by_id = {key: entry for key, entry in self.by_id.items() if entry[2] < count}
+
+    def find(self, value: Any, stored: Any, index: int = 0) -> None:
+        """Note the fields of `stored` that `value`, which was loaded from it, lacks.
+
+        `index` is the position of `value` in a list.
+        """
+        for item, data in _objects(value, stored):
+            if not isinstance(item, dict):
+                known = {*_keys(item.__class__).values(), *(getattr(item, "__pydantic_extra__", None) or ())}
+            elif len(item) < len(data) and all(isinstance(key, str) for key in item):
+                known = set(item)
+            else:
+                continue
+            if fields := {key: data[key] for key in data if key not in known and key != TAG}:
+                self.by_id[id(item)] = item, fields, index
+
+    def add(self, value: Any, encoded: Any) -> None:
+        """Add the fields of the objects in `value` to its JSON form."""
+        for item, data in list(_objects(value, encoded)):
+            if found := self.by_id.get(id(item)):
+                data.update({**found[1], **data})
 
 
-def _unwrapped(data: Any) -> Any:
-    return data[ADAPTED] if isinstance(data, dict) and ADAPTED in data else data
+@functools.cache
+def _keys(kind: Any) -> dict[str, str]:
+    return {name: key for name, key, _ in stored_fields(kind)}
+
+
+def _objects(value: Any, data: Any) -> Iterator[tuple[Any, Json]]:
+    """Pair each record and dictionary in a value with its JSON form."""
+    pending = [(value, data)]
+    while pending:
+        value, data = pending.pop()
+        if type(value) in SCALARS or type(data) in SCALARS:
+            continue
+        if isinstance(data, dict) and (ADAPTED in data or data.keys() == {TAG, VALUE}):
+            pending.append((value, data[ADAPTED if ADAPTED in data else VALUE]))
+        elif getattr(value, "__pydantic_root_model__", False):
+            pending.append((value.root, data))
+        elif isinstance(data, list):
+            if hasattr(value, "__reversed__") or isinstance(value, tuple):
+                pending += zip(value, data) if len(value) == len(data) else ()
+        elif isinstance(value, dict):
+            yield value, data
+            if value.keys() <= data.keys():
+                pending += [(item, data[key]) for key, item in value.items()]
+            elif len(value) == len(data):
+                pending += zip(value.values(), data.values())
+        elif is_record(value.__class__):
+            yield value, data
+            keys = _keys(value.__class__)
+            pending += [(getattr(value, name, None), data.get(key)) for name, key in keys.items()]

@@ -122,7 +122,7 @@ async def run_step(
         result = local.mutations.restore(result_of(step))
         if (record := split_record(step)[1]) and (edits := scope.session.attribute_edits):
             edits.restore(step["name"], record, is_nested=bool(scope.attempt), is_skippable=bool(scope.memo))
-            if CALL_MEMO.get():
+            if CALL_MEMO.get() or edits.has_graph:
                 edits.note_carried(record)
         return result
     except StepFailed as error:

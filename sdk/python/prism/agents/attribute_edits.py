@@ -51,6 +51,8 @@ class AttributeEdits:
         self._awaited: list[tuple[Any, str]] = []
         self._error: UsageError | None = None
         self._undone, self._carried = dict.fromkeys(undone), dict[str, None]()
+        # A replay skips a finished graph, so any later record may hold the changes of its tool calls.
+        self.has_graph = False
         # For each step whose result carries changes, one of their attributes.
         self._carriers: dict[str, str] = {}
         # The large attributes that no code has reached through the actor, and the names that are not new.

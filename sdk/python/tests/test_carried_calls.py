@@ -36,6 +36,11 @@ async def deliver() -> None:
     """The process dies after this step, so that each turn is replayed."""
 
 
+@prism.step
+async def confirm() -> None:
+    """A crash in this step parks the agent."""
+
+
 class Cases:
     def setUp(self):
         self.runner = self.enterContext(Runner(timeout=120))
@@ -121,12 +126,16 @@ class Cases:
 
 
 class LangGraph(Cases, unittest.TestCase):
+    confirms = False
+
     async def chat(self, saved, text):
         model = ChatOpenAI(model="mock", base_url=self.model.url, api_key="unused", max_retries=0)
         middleware = [HumanInTheLoopMiddleware({"pay": True})]
         graph = create_agent(model, [self.pay], middleware=middleware, checkpointer=PrismSaver())
         approval = Command(resume={"decisions": [{"type": "approve"}]})
         await invoke.aio(graph, approval if text == "yes" else {"messages": [text]})
+        if self.confirms:
+            await confirm()
 
     def test_a_refusal_that_the_program_catches(self):
         self.catches = True
@@ -135,6 +144,17 @@ class LangGraph(Cases, unittest.TestCase):
         self.say("yes", ANSWER)
         self.assertEqual(self.actor.paid, ["book"])
         self.assertEqual(self.payments, 1)
+
+    def test_the_change_of_a_skipped_turn_is_applied_again(self):
+        self.start()
+        self.model.load([ANSWER])
+        self.runner.crash_at("confirm", when="during")
+        self.confirms = True
+        self.agent.send("yes")
+        self.agent.resume(skip_turn=True)
+        self.confirms = False
+        self.say("yes", ANSWER)
+        self.assertEqual((self.payments, self.actor.paid), (1, ["book"]))
 
     def test_a_tool_that_is_the_programs_step(self):
         @prism.step

@@ -10,6 +10,7 @@ import sqlite3
 from collections.abc import Collection
 from typing import NamedTuple
 
+from ..agents.attribute_records import SKIPPED
 from ..agents.carried_calls import CALLS_MAX
 from ..agents.session import Json
 
@@ -87,6 +88,13 @@ class CallLog:
             values * 2,
         )
         self._execute(f"UPDATE tool_calls SET undone = 1 WHERE {condition}", values)
+
+    def mark_skipped(self, condition: str, *values: object) -> None:
+        """Note that the selected outcomes belong to a turn that an operator has skipped."""
+        query = f"SELECT number, outcome FROM tool_calls WHERE {condition} AND outcome NOT NULL"
+        for number, outcome in self._execute(query, values).fetchall():
+            marked = json.dumps({**json.loads(outcome), SKIPPED: True})
+            self._execute("UPDATE tool_calls SET outcome = ? WHERE number = ?", (marked, number))
 
     def settle(self, turn: int) -> None:
         """Drop the rows of earlier turns that no call can need, and those of the oldest calls."""

@@ -29,6 +29,7 @@ class UndoLog:
         """Drop the entries of earlier turns. One that did not end by itself was skipped by an operator."""
         skipped = "turn IN (SELECT turn FROM undo WHERE turn < ? AND pending)"
         self.calls.undo(skipped, turn)
+        self.calls.mark_skipped(skipped, turn)
         self.calls.settle(turn)
         self._undo(skipped, turn)
         self._connection.execute("DELETE FROM undo WHERE turn < ?", (turn,))

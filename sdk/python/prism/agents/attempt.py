@@ -23,7 +23,7 @@ from ..errors import (
     describe,
     print_traceback,
 )
-from .attribute_records import split_record
+from .attribute_records import SKIPPED, split_record
 from .carried_calls import CALL_MEMO
 from .mutations import Mutations
 from .policy import Duration, prepare, seconds, span
@@ -121,6 +121,8 @@ async def run_step(
         step = {**await perform(scope, call), "name": request["name"]}
         result = local.mutations.restore(result_of(step))
         if (record := split_record(step)[1]) and (edits := scope.session.attribute_edits):
+            if SKIPPED in step:
+                edits.note_skipped(record)
             edits.restore(step["name"], record, is_nested=bool(scope.attempt), is_skippable=bool(scope.memo))
             if CALL_MEMO.get() or edits.has_graph:
                 edits.note_carried(record)

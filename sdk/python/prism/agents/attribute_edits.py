@@ -148,6 +148,11 @@ class AttributeEdits:
                 new = [key for key, edit in record["edits"] if edit[0] != "turn" and key not in self._undone]
                 self._carried.update(dict.fromkeys(new))
 
+    def note_skipped(self, record: Json) -> None:
+        """Note changes that were undone when an operator skipped their turn."""
+        with self._lock:
+            self._undone.update({key: None for key, edit in record["edits"] if edit[0] != "turn"})
+
     def undone_after_turn(self, *, rolled_back: bool) -> list[str]:
         """Return the `undone` argument of the next turn."""
         if rolled_back:

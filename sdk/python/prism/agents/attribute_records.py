@@ -7,6 +7,8 @@ from typing import Any
 from .._json import digest
 
 _KEY = "$prism.attributes"
+# A kept outcome has this field if an operator skipped its turn, which then could not note its undone changes.
+SKIPPED = "turn_skipped"
 
 
 def with_record(step: str, result: Any, record: dict[str, Any]) -> Any:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import copy
 import re
 
+from .attribute_records import SKIPPED
 from .mutations import rename_step
 from .session import Json
 
@@ -37,6 +38,7 @@ class StepMemo:
         """Keep an outcome, unless it belongs to a fiber that stashes."""
         if step["state"] in ("COMPLETED", "FAILED") and "@" not in (key := self.relative(name)):
             self.steps[key] = {**copy.deepcopy(step), "name": name}
+            self.steps[key].pop(SKIPPED, None)
 
     def dump(self) -> Json:
         """Return the `saved` argument of the task's next execution."""

@@ -100,6 +100,10 @@ class PermanentError(PrismError):
     """Raise this in a step to fail it without another attempt. The caller gets `StepFailed`."""
 
 
+class UnrecordableResult(PermanentError):
+    """A step's function has returned a value that the journal cannot hold."""
+
+
 class Cancelled(BaseException):
     """The agent was cancelled. Only steps inside `with prism.cleanup()` can still run."""
 

@@ -191,7 +191,11 @@ class PrismDurability(BaseDurabilityCapability[Any]):
     async def after_model_request(self, ctx: RunContext[Any], **options: Any) -> ModelResponse:
         response = await super().after_model_request(ctx, **options)
         if prompt := RUN_PROMPT.get():
-            note_requests(prompt.scope, [(call.tool_name, call.tool_call_id) for call in response.tool_calls])
+            outputs = {it.name for it in options["request_context"].model_request_parameters.output_tools}
+            calls = [
+                (it.tool_name, it.tool_call_id) for it in response.tool_calls if it.tool_name not in outputs
+            ]
+            note_requests(prompt.scope, calls)
             recorded = recorded_runs(prompt.scope.session.history)
             for call in response.tool_calls:
                 if prompt.scope.qualify(label := _call_label(ctx, call)) in recorded:

@@ -70,6 +70,8 @@ class Cases:
             @prism.on_message
             async def answer(self, text: str) -> None:
                 case.actor = self
+                if text == "status":
+                    return
                 try:
                     self.saved = await case.chat(self.saved, text)
                 except openai.BadRequestError:
@@ -116,6 +118,48 @@ class Cases:
         self.error = None
         self.say("yes", ANSWER)
         self.assertIn("receipt-2", self.model.requests[-1].body)
+
+    def test_a_call_that_prism_failed_does_not_run_again(self):
+        self.start()
+        self.error = prism.UsageError("misuse after the effect")
+        self.say("yes", ANSWER, "FAILED")
+        self.say("yes", ANSWER)
+        self.assertEqual(self.payments, 1)
+        self.assertIn("may have taken effect", self.model.requests[-1].body)
+
+    def test_a_call_whose_result_cannot_be_recorded_does_not_run_again(self):
+        async def pay(item: str) -> str:
+            """Pay for an item."""
+            self.payments += 1
+            return "x" * (17 << 20)
+
+        self.pay = pay
+        self.start()
+        self.say("yes", ANSWER, "FAILED")
+        self.say("yes", ANSWER)
+        self.assertEqual(self.payments, 1)
+
+    def test_a_call_that_a_skipped_turn_may_have_run_does_not_run_again(self):
+        self.start()
+        self.runner.crash_at("tool", when="during")
+        self.agent.send("yes")
+        self.agent.resume(skip_turn=True)
+        self.agent.send("status")
+        self.say("yes", REFUSAL, "FAILED")
+        self.say("yes", ANSWER)
+        self.assertEqual(self.payments, 1)
+        self.assertIn("operator skipped", self.model.requests[-1].body)
+        self.say("buy again", CALL)
+        self.say("yes", ANSWER)
+        self.assertEqual(self.payments, 2)
+
+    def test_the_state_lists_a_call_only_while_it_is_pending(self):
+        self.start()
+        self.agent.send("status")
+        self.assertIn("_pending_calls", str(self.agent._agent.stashes))
+        self.say("yes", ANSWER)
+        self.assertEqual(self.payments, 1)
+        self.assertNotIn("_pending_calls", str(self.agent._agent.stashes))
 
     def test_a_new_call_with_the_same_id_runs(self):
         self.start()

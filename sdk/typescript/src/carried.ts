@@ -4,8 +4,8 @@
 
 import { AsyncLocalStorage } from "node:async_hooks";
 
-import type { Change } from "./changes.ts";
-import { StepFailed, causes } from "./errors.ts";
+import { ApiError, StepFailed, UsageError, ValueError, causes } from "./errors.ts";
+import { type CallsUpdate, PendingCalls } from "./pending-calls.ts";
 import { type Json, digest } from "./values.ts";
 import type { StepOutcome } from "./wire.ts";
 
@@ -15,6 +15,13 @@ const CALLS_MAX = 100;
 const RESULT_BYTES_MAX = 1 << 20;
 const TOTAL_BYTES_MAX = 4 << 20;
 const TOO_LARGE = { code: "step_failed", message: "the call has run, but its result was too large to keep", kind: "ResultTooLarge" };
+const SKIPPED = {
+  code: "step_failed",
+  message: "the call was not run now, because it may have run in a turn that an operator skipped; check before requesting it again",
+  kind: "TurnSkipped",
+};
+// Prism raises these, possibly after the call's effect. A timeout has no kind.
+const PRISM_KINDS = [undefined, ApiError.name, UsageError.name, ValueError.name];
 
 interface KeptCall {
   call: string;
@@ -41,19 +48,25 @@ export class CarriedCalls {
   #kept: KeptCall[];
   #ran: KeptCall[] = [];
   readonly #requested = new Set<string>();
+  readonly #pending: PendingCalls;
 
-  constructor(stash: Json | undefined) {
+  constructor(stash: Json | undefined, lastTurn: number) {
+    this.#pending = new PendingCalls(stash, lastTurn);
     this.#kept = (stash as Record<string, KeptCall[]> | undefined)?.[STATE_KEY] ?? [];
   }
 
   /** Notes a call that a model has requested in this turn. */
   request(tool: string, id: string): void {
-    this.#requested.add(digest([tool, id]));
+    const call = digest([tool, id]);
+    this.#requested.add(call);
+    this.#pending.request(call);
   }
 
   /** Runs a tool call, whose steps start with `prefix` and get the outcomes that they had in a failed turn. */
   run<T>(prefix: string, { tool, id, input }: { tool: string; id: string; input: string }, body: () => T): T {
     const call = digest([tool, id]);
+    const mayHaveRun = this.#pending.mayHaveRun(call);
+    this.#pending.finish(call);
     if (this.#requested.has(call) || callMemo()) return body();
     const entry: KeptCall = { call, input: digest(input), steps: {} };
     const kept = this.#kept.find((other) => isSame(other, entry))?.steps ?? {};
@@ -65,23 +78,26 @@ export class CarriedCalls {
       const outcome = fits ? { name, state, result, error } : { name, state: "FAILED", error: TOO_LARGE };
       entry.steps[name.slice(prefix.length)] = JSON.parse(JSON.stringify(outcome)) as StepOutcome;
     };
-    const recall = (name: string) => {
+    const recall = (name: string): StepOutcome | undefined => {
       const step = kept[name.slice(prefix.length)];
-      return step && { ...structuredClone(step), name };
+      if (step) return { ...structuredClone(step), name };
+      return mayHaveRun ? { name, state: "FAILED", error: SKIPPED } : undefined;
     };
     return storage.run({ recall, remember }, body);
   }
 
-  /** Lets a step whose own error has ended the turn run again, or the call could never succeed. */
+  /** Replaces the outcomes of the steps that have ended the turn, or they would end every later one. */
   noteFailure(error: unknown): void {
     const fatal = causes(error).flatMap((cause) => (cause instanceof StepFailed ? [cause.step] : []));
     for (const entry of this.#ran) {
-      entry.steps = Object.fromEntries(Object.entries(entry.steps).filter(([, { name }]) => !fatal.includes(name)));
+      const steps = Object.entries(entry.steps).map(([key, step]) => [key, fatal.includes(step.name) ? afterFatal(step) : step] as const);
+      entry.steps = Object.fromEntries(steps.filter(([, step]) => step)) as KeptCall["steps"];
     }
   }
 
-  /** Returns the additions to the stash that ends the turn. `commit` starts the next turn. */
-  update(rollsBack: boolean): { fields: Record<string, Json>; changes: Change[]; commit(): void } {
+  /** Returns the additions to the stash that ends the turn. */
+  update(turn: number, rollsBack: boolean): CallsUpdate {
+    const pending = this.#pending.update(turn, rollsBack);
     const unused = this.#kept.filter((entry) => !this.#ran.some((other) => isSame(other, entry)));
     const kept = rollsBack
       ? [...unused, ...this.#ran.filter(({ steps }) => Object.keys(steps).length > 0)]
@@ -90,14 +106,24 @@ export class CarriedCalls {
     const [path, value] = [[STATE_KEY], kept as unknown as Json];
     const isUnchanged = kept.length === this.#kept.length && kept.every((entry, at) => entry === this.#kept[at]);
     return {
-      fields: kept.length > 0 ? { [STATE_KEY]: value } : {},
-      changes: isUnchanged ? [] : [kept.length > 0 ? { path, value } : { path, delete: true }],
+      fields: kept.length > 0 ? { ...pending.fields, [STATE_KEY]: value } : pending.fields,
+      changes: isUnchanged ? pending.changes : [...pending.changes, kept.length > 0 ? { path, value } : { path, delete: true }],
       commit: () => {
         [this.#kept, this.#ran] = [kept, []];
         this.#requested.clear();
+        pending.commit();
       },
     };
   }
+}
+
+/** A step runs again after its own error. After an error of Prism, it gets one that goes to the model. */
+function afterFatal(step: StepOutcome): StepOutcome | undefined {
+  const { kind, message = "" } = step.error ?? {};
+  if (kind === "OutcomeLost" || kind === TOO_LARGE.kind) return step;
+  if (!PRISM_KINDS.includes(kind ?? undefined)) return undefined;
+  const lost = `the call has run and may have taken effect, but has no result: ${message}`;
+  return { ...step, error: { code: "step_failed", message: lost, kind: "OutcomeLost" } };
 }
 
 function isSame(one: KeptCall, other: KeptCall): boolean {

@@ -50,7 +50,7 @@ export class TurnLoop {
     const saved = session.stashes.get(this.#scope.path);
     this.#scope.stash = saved?.number ?? 0;
     this.#state = new ActorState(initial, saved?.state);
-    this.#carried = new CarriedCalls(saved?.state);
+    this.#carried = new CarriedCalls(saved?.state, this.#scope.stash);
     this.#methods = new Map(Object.entries(writers));
     this.#onMessage = onMessage;
     for (const [name, method] of Object.entries(readers)) {
@@ -119,7 +119,7 @@ export class TurnLoop {
     await commitStash(this.#scope, () => {
       if (rollsBack) this.#state.rollBack();
       update = this.#state.update();
-      carried = this.#carried.update(rollsBack);
+      carried = this.#carried.update(this.#scope.stash + 1, rollsBack);
       const state = { ...(update.state as Record<string, Json>), ...carried.fields };
       const changes = update.changes?.concat(carried.changes);
       return hasTurns ? { ...(changes ? { changes } : { state }), turn: outcome } : { state };

@@ -11,7 +11,8 @@ from collections.abc import Collection
 from typing import NamedTuple
 
 from ..agents.attribute_records import SKIPPED
-from ..agents.carried_calls import CALLS_MAX
+from ..agents.carried_calls import CALLS_MAX, after_fatal, call_key
+from ..agents.pending_calls import PendingCalls
 from ..agents.session import Json
 
 # A later request or execution that was not undone makes an outcome obsolete.
@@ -38,12 +39,27 @@ class CallLog:
             "CREATE TABLE IF NOT EXISTS tool_calls (number INTEGER PRIMARY KEY, "
             "turn, thread, invocation, call, arguments, step, name, outcome, error, undone DEFAULT 0)"
         )
+        self._execute(
+            "CREATE TABLE IF NOT EXISTS call_events "
+            "(number INTEGER PRIMARY KEY, turn, thread, invocation, call, is_pending)"
+        )
 
     def request(self, origin: CallOrigin, call: str) -> None:
         """Note a call that a model has requested."""
         self._execute(
             "INSERT INTO tool_calls (turn, thread, invocation, call) VALUES (?, ?, ?, ?)", (*origin, call)
         )
+        self._execute("INSERT INTO call_events VALUES (NULL, ?, ?, ?, ?, 1)", (*origin, call))
+
+    def finish(self, origin: CallOrigin, call: str) -> None:
+        """Note that a call is no longer pending."""
+        self._execute("INSERT INTO call_events VALUES (NULL, ?, ?, ?, ?, 0)", (*origin, call))
+
+    def report(self, invocation: str, pending: PendingCalls) -> None:
+        """Pass on the requests and the ends of an invocation's calls, even those that a replay skips."""
+        query = "SELECT thread, call, is_pending FROM call_events WHERE invocation = ? ORDER BY number"
+        for thread, call, is_pending in self._execute(query, (invocation,)).fetchall():
+            pending.note(call_key(thread, call), is_pending=bool(is_pending))
 
     def kept(self, origin: CallOrigin, call: str, arguments: str) -> Json | None:
         """Return the undone outcomes of a call's steps, or `None` if this invocation has requested it."""
@@ -74,8 +90,13 @@ class CallLog:
         return row[0] if row else None
 
     def allow_retries(self, steps: Collection[str]) -> None:
-        """Let failed steps run again."""
+        """Let failed steps run again, unless Prism has failed them."""
         for name in steps:
+            row = self._execute("SELECT outcome FROM tool_calls WHERE name = ?", (name,)).fetchone()
+            if row and (kept := after_fatal(json.loads(row[0]))):
+                update = "UPDATE tool_calls SET outcome = ?, error = NULL WHERE name = ?"
+                self._execute(update, (json.dumps(kept), name))
+                continue
             same = "SELECT thread, call, step FROM tool_calls WHERE name = ?"
             self._execute(f"DELETE FROM tool_calls WHERE (thread, call, step) IN ({same})", (name,))
 
@@ -88,6 +109,7 @@ class CallLog:
             values * 2,
         )
         self._execute(f"UPDATE tool_calls SET undone = 1 WHERE {condition}", values)
+        self._execute(f"DELETE FROM call_events WHERE {condition}", values)
 
     def mark_skipped(self, condition: str, *values: object) -> None:
         """Note that the selected outcomes belong to a turn that an operator has skipped."""
@@ -98,6 +120,7 @@ class CallLog:
 
     def settle(self, turn: int) -> None:
         """Drop the rows of earlier turns that no call can need, and those of the oldest calls."""
+        self._execute("DELETE FROM call_events WHERE turn < ?", (turn,))
         self._execute(
             f"DELETE FROM tool_calls WHERE undone AND {_SUPERSEDED.format('later.turn < ?')}", (turn,)
         )

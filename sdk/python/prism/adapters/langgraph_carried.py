@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-from contextlib import AbstractContextManager, nullcontext
+from collections.abc import Iterator
+from contextlib import contextmanager, nullcontext
 from typing import Any
 
 from langchain_core.outputs import ChatResult
 from langchain_core.tools import BaseTool
+from langgraph.errors import GraphBubbleUp
 
 from ..agents.carried_calls import CallMemo, call_key
 from ..agents.session import Json
@@ -24,11 +26,13 @@ def note_requests(scope: TaskScope, response: ChatResult) -> None:
                     database.undo.calls.request(origin, call_key(call["name"], call["id"]))
 
 
-def tool_call(tool: BaseTool, given: Any, options: Json) -> AbstractContextManager[None]:
+@contextmanager
+def tool_call(tool: BaseTool, given: Any, options: Json) -> Iterator[None]:
     """Give the steps of a tool call the outcomes that they had before an undo."""
     scope, call_id = invoked_scope(), options.get("tool_call_id")
     if not (scope and call_id and (origin := scope.graph_run.origin)) or scope.attempt:
-        return nullcontext()
+        yield
+        return
     database, call = scope.graph_run.database, call_key(tool.name, call_id)
     arguments = fingerprint(tool._filter_injected_args(given) if isinstance(given, dict) else given)
 
@@ -39,4 +43,19 @@ def tool_call(tool: BaseTool, given: Any, options: Json) -> AbstractContextManag
 
     with database.transaction():
         kept = database.undo.calls.kept(origin, call, arguments)
-    return nullcontext() if kept is None else CallMemo(scope.memo.path, kept, keep).applied()
+    carried = scope.session.carried_calls
+    may_have_run = bool(carried and carried.pending.may_have_run(call_key(origin.thread, call)))
+
+    def finish() -> None:
+        with database.transaction():
+            database.undo.calls.finish(origin, call)
+
+    try:
+        with nullcontext() if kept is None else CallMemo(scope.memo.path, kept, keep, may_have_run).applied():
+            yield
+    except GraphBubbleUp:
+        raise  # The call waits for the answer to its interrupt.
+    except Exception:
+        finish()
+        raise
+    finish()

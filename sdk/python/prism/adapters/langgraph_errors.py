@@ -19,6 +19,7 @@ from .provider_errors import is_permanent
 # For the outages that no step retries. These attempts span two minutes.
 OUTAGE_POLICY = RetryPolicy(initial_interval=0.5, max_interval=30, max_attempts=10, jitter=False)
 _INTERRUPTED = "The tool call was interrupted before it returned a result. It may have taken effect."
+_FATAL_KINDS = (None, "PermanentError", "UnrecordableResult", "UsageError")
 _CLOSER = "prism_close_tool_calls"
 
 
@@ -48,7 +49,7 @@ def _is_outage(error: Exception) -> bool:
 def _report_to_model(error: Exception) -> str:
     if isinstance(error, ToolInvocationError):
         return error.message
-    if isinstance(error, StepFailed) and error.type not in (None, "PermanentError", "UsageError"):
+    if isinstance(error, StepFailed) and error.type not in _FATAL_KINDS:
         return error.message
     if isinstance(error, StepTimeout) and error.step.rpartition("/")[2].startswith("tool:"):
         return error.message

@@ -59,6 +59,9 @@ class Invocation:
                 return self._values.loads_typed(self._output())
         finally:
             active.discard(scope.path)
+            if scope.turn and not scope.attempt and (carried := scope.session.carried_calls):
+                with self.database.transaction() as database:
+                    database.undo.calls.report(scope.path, carried.pending)
 
     def _new_run(self, position: int) -> GraphRun:
         turn = self.scope.turn.number if self.scope.turn else 0

@@ -92,7 +92,8 @@ async def _run_request(request: Callable[[], Awaitable[Json]], args: Any, kwargs
 
     step = step_request(scope, "model", None, policy, _preview(arguments["input"]))
     record: Json = await run_model_step(scope, step, attempt, retries)
-    note_requests(scope, [(item.get("name"), item.get("call_id")) for item in record["output"]])
+    calls = [item for item in record["output"] if item.get("type") == "function_call"]
+    note_requests(scope, [(call.get("name"), call.get("call_id")) for call in calls])
     return record
 
 

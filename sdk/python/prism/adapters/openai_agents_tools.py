@@ -13,13 +13,21 @@ from agents.usage import deserialize_usage, serialize_usage
 
 from .._json import digest
 from ..agents.attempt import run_step
-from ..agents.carried_calls import tool_call
+from ..agents.carried_calls import STAND_IN_KINDS, tool_call
 from ..agents.pins import BOOKKEEPING
 from ..agents.previews import preview
 from ..agents.scope import Scope, current, labelled
 from ..agents.session import Json
 from ..agents.steps import current_step
-from ..errors import PermanentError, StepFailed, StepTimeout, UsageError, describe, print_traceback
+from ..errors import (
+    PermanentError,
+    StepFailed,
+    StepTimeout,
+    UnrecordableResult,
+    UsageError,
+    describe,
+    print_traceback,
+)
 from .model_steps import run_model_step
 from .openai_agents_outputs import dump_output, load_output
 from .openai_agents_policies import is_outside_step, policy_of_tool, step_request
@@ -54,7 +62,13 @@ class ToolCall:
             parent, identity = current(), digest([self._context.tool_call_id, self._arguments])
             scope = parent.child(parent.claim(labelled(self._tool.name, identity), ordered=True))
             with scope, tool_call(scope, self._tool.name, self._context.tool_call_id, self._arguments):
-                return await self._in_fiber(scope)
+                try:
+                    return await self._in_fiber(scope)
+                except StepFailed as error:
+                    if error.type not in STAND_IN_KINDS:
+                        raise
+                    self._details["generated"] = True
+                    return error.message
 
         # The library still tracks the call in this task. The timeout moves into the step.
         shell = copy.copy(self._tool)
@@ -110,7 +124,7 @@ class ToolCall:
             try:
                 return dump_output(self._tool, output, self._details)
             except Exception as error:  # The effect has happened, so another attempt must not follow.
-                raise PermanentError(f"cannot record the output: {describe(error)}") from error
+                raise UnrecordableResult(f"cannot record the output: {describe(error)}") from error
 
         try:
             arguments = {"context": context.context}

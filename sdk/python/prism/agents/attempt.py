@@ -19,6 +19,7 @@ from ..errors import (
     StepCancelled,
     StepFailed,
     Stopped,
+    UnrecordableResult,
     UsageError,
     describe,
     print_traceback,
@@ -89,9 +90,9 @@ def _recordable(value: object, encode: Encoder = None) -> Any:
             return encoded
         text = dumps(encoded)
     except (TypeError, ValueError) as error:
-        raise PermanentError(f"cannot record the value: {error}") from error
+        raise UnrecordableResult(f"cannot record the value: {error}") from error
     if len(text) > VALUE_BYTES_MAX:
-        raise PermanentError(f"the value has {len(text)} bytes; keep data above 16 MiB in a file")
+        raise UnrecordableResult(f"the value has {len(text)} bytes; keep data above 16 MiB in a file")
     return encoded if type(encoded) is str else json.loads(text.decode())
 
 
@@ -269,6 +270,9 @@ class LocalStep:
             return await self._session.call("finish", self._failure(attempt, error, retry=False))
 
     def _failure(self, attempt: Attempt, error: BaseException, *, retry: bool) -> Json:
+        # Only carried-over calls need the distinction, and released programs expect the base class's name.
+        if isinstance(error, UnrecordableResult) and not self._session.carried_calls:
+            error = PermanentError(*error.args)
         failure: Json = {"message": describe(error), "retry": retry}
         # An invalid delay may be the reason that Prism has refused the first outcome.
         if retry and attempt.retry_after is not None and self._session.has_turns:

@@ -6,15 +6,16 @@ A call is carried over if no model requested it in the turn that runs it, as whe
 from __future__ import annotations
 
 import copy
-from collections.abc import Callable, Collection, Iterable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager, nullcontext
 from contextvars import ContextVar
 from typing import TYPE_CHECKING
 
 from .._json import digest, dumps
-from ..errors import StepFailed
+from ..errors import ApiError, StepFailed, UnrecordableResult, UsageError
 from .memo import StepMemo
 from .mutations import rename_step
+from .pending_calls import PendingCalls
 from .session import Json
 
 if TYPE_CHECKING:
@@ -26,19 +27,34 @@ CALLS_MAX = 100
 _RESULT_BYTES_MAX = 1 << 20
 _TOTAL_BYTES_MAX = 4 << 20
 _TOO_LARGE = {"code": "step_failed", "message": "the call has run, but its result was too large to keep"}
+_SKIPPED = (
+    "the call was not run now, because it may have run in a turn that an operator skipped; "
+    "check before requesting it again"
+)
+# The kinds of the errors that stand in for a call's outcome. They are meant for the model.
+STAND_IN_KINDS = ("OutcomeLost", "ResultTooLarge", "TurnSkipped")
+# Prism raises these, possibly after the call's effect. A timeout has no kind.
+_PRISM_KINDS = (None, ApiError.__name__, UnrecordableResult.__name__, UsageError.__name__)
 CALL_MEMO: ContextVar[CallMemo | None] = ContextVar("prism_call_memo", default=None)
 
 
 class CallMemo:
-    """The outcomes of one tool call's steps, which are below `path`. `keep` gets each new outcome."""
+    """The outcomes of one tool call's steps, which are below `path`. `keep` gets each new outcome.
 
-    def __init__(self, path: str, kept: Json, keep: Callable[[str, Json], None]) -> None:
+    If the call `may_have_run` in a skipped turn, its steps without an outcome fail instead of running.
+    """
+
+    def __init__(self, path: str, kept: Json, keep: Callable[[str, Json], None], may_have_run: bool) -> None:
+        self._may_have_run = may_have_run
         self._relative, self._kept, self._keep = StepMemo(path, None).relative, kept, keep
 
     @contextmanager
     def applied(self) -> Iterator[None]:
         """Use this memo for the calling code's steps, unless an enclosing tool call has one."""
-        token = CALL_MEMO.set(CALL_MEMO.get() or self)
+        outer = CALL_MEMO.get()
+        # A delegate's call ends when its tool asks for approval, so only the tool's call is pending.
+        applies = not outer or (self._may_have_run and not outer._may_have_run)
+        token = CALL_MEMO.set(self if applies else outer)
         try:
             yield
         finally:
@@ -47,7 +63,7 @@ class CallMemo:
     def recall(self, name: str) -> Json | None:
         """Return the outcome that a step had before the rollback."""
         if not (step := copy.deepcopy(self._kept.get(self._relative(name)))):
-            return None
+            return _stand_in(name, "TurnSkipped", _SKIPPED) if self._may_have_run else None
         rename_step(step.get("result"), step["name"], name)
         return {**step, "name": name}
 
@@ -63,8 +79,8 @@ class CallMemo:
 class CarriedCalls:
     """One turn's view of the kept calls. Each has its `call`, a digest of its `arguments` and its `steps`."""
 
-    def __init__(self, kept: list[Json]) -> None:
-        self.kept = kept
+    def __init__(self, kept: list[Json], pending: PendingCalls) -> None:
+        self.kept, self.pending = kept, pending
         self._requested: set[str] = set()
         self._ran: dict[tuple[str, str], Json] = {}
         self._fatal: set[str] = set()
@@ -72,16 +88,18 @@ class CarriedCalls:
     def request(self, call: str) -> None:
         """Note a call that a model has requested in this turn."""
         self._requested.add(call)
+        self.pending.note(call, is_pending=True)
 
     def memo(self, path: str, call: str, arguments: str) -> CallMemo | None:
         """Return the memo of a call that is about to run, if it is carried over."""
         if call in self._requested:
             return None
         kept: Json = next((it["steps"] for it in self.kept if _key(it) == (call, arguments)), {})
-        return CallMemo(path, kept, self._ran.setdefault((call, arguments), dict(kept)).__setitem__)
+        ran = self._ran.setdefault((call, arguments), dict(kept))
+        return CallMemo(path, kept, ran.__setitem__, self.pending.may_have_run(call))
 
     def note_failure(self, error: BaseException) -> None:
-        """Let a step whose own error has ended the turn run again, or the call could never succeed."""
+        """Note the steps that have ended the turn. Their outcomes would end every later one."""
         chain = [error]
         for link in chain:
             inner = [link.__cause__ or link.__context__, *getattr(link, "exceptions", ())]
@@ -94,7 +112,8 @@ class CarriedCalls:
         if not rolled_back:
             return [it for it in kept if it["call"] not in self._requested]
         for (call, arguments), steps in self._ran.items():
-            if steps := without_steps(steps, self._fatal):
+            steps = {key: after_fatal(it) if it["name"] in self._fatal else it for key, it in steps.items()}
+            if steps := {key: it for key, it in steps.items() if it}:
                 kept.append({"call": call, "arguments": arguments, "steps": steps})
         while len(kept) > CALLS_MAX or len(dumps(kept)) > _TOTAL_BYTES_MAX:
             del kept[0]
@@ -105,9 +124,20 @@ def _key(entry: Json) -> tuple[str, str]:
     return entry["call"], entry["arguments"]
 
 
-def without_steps(steps: Json, names: Collection[str]) -> Json:
-    """Return a call's outcomes, except those of the steps with these full names."""
-    return {relative: step for relative, step in steps.items() if step["name"] not in names}
+def _stand_in(name: str, kind: str, message: str) -> Json:
+    error = {"code": "step_failed", "message": message, "kind": kind}
+    return {"name": name, "state": "FAILED", "error": error}
+
+
+def after_fatal(step: Json) -> Json | None:
+    """Return the outcome to keep for a step that has failed its turn. After its own error, it runs again."""
+    error = step.get("error")
+    if not error or error.get("kind") in STAND_IN_KINDS:
+        return step
+    if error.get("kind") not in _PRISM_KINDS:
+        return None
+    message = f"the call has run and may have taken effect, but has no result: {error['message']}"
+    return _stand_in(step["name"], "OutcomeLost", message)
 
 
 def call_key(tool: object, call_id: object) -> str:
@@ -126,8 +156,16 @@ def note_requests(scope: Scope, calls: Iterable[tuple[object, object]]) -> None:
 def tool_call(fiber: Scope, tool: str, call_id: str, arguments: object) -> Iterator[None]:
     """Give the steps in a tool call's fiber the outcomes that they had in a failed turn."""
     calls = fiber.session.carried_calls if fiber.turn and not fiber.attempt else None
-    if calls and (memo := calls.memo(fiber.path, call_key(tool, call_id), digest(arguments))):
-        with memo.applied():
-            yield
-    else:
+    if not calls:
         yield
+        return
+    call = call_key(tool, call_id)
+    memo = calls.memo(fiber.path, call, digest(arguments))
+    # After another exception, such as a request for approval, the call stays pending.
+    try:
+        with memo.applied() if memo else nullcontext():
+            yield
+    except StepFailed:
+        calls.pending.note(call, is_pending=False)
+        raise
+    calls.pending.note(call, is_pending=False)

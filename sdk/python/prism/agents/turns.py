@@ -16,6 +16,7 @@ from .attributes import Attributes
 from .carried_calls import STATE_KEY, CarriedCalls
 from .fibers import commit_stash
 from .messages import Message, receive, reply
+from .pending_calls import PENDING_KEY, PendingCalls
 from .queries import queries_of
 from .read_only import call_on_copy
 from .scope import Scope, current, reading_scope
@@ -62,7 +63,8 @@ class TurnLoop:
         saved = parent.session.started["stashes"].get(self._scope.path) or {"number": 0, "state": {}}
         self._scope.stash = saved["number"]
         state = dict(saved["state"])
-        self._carried = CarriedCalls(state.pop(STATE_KEY, []))
+        pending = PendingCalls(state.pop(PENDING_KEY, None), saved["number"])
+        self._carried = CarriedCalls(state.pop(STATE_KEY, []), pending)
         self._undone: list[str] = state.pop(UNDONE_KEY, [])
         self._edits: AttributeEdits | None = None
         self._attributes = Attributes(actor, state, has_handler=self._handler is not None)
@@ -153,10 +155,11 @@ class TurnLoop:
         is_atomic = self._scope.session.turn_listeners is not None
         rolled_back = is_atomic and "error" in outcome
         kept = self._carried.after_turn(rolled_back=rolled_back)
+        pending = self._carried.pending.after_turn(rolled_back=rolled_back)
         undone = self._edits.undone_after_turn(rolled_back=rolled_back) if self._edits else self._undone
         reserved: Json = {STATE_KEY: kept, UNDONE_KEY: undone}
         if self._scope.session.has_turns:
-            changes = list(update.changes)
+            changes = [*update.changes, *self._carried.pending.changes(pending)]
             for (key, new), old in zip(reserved.items(), (self._carried.kept, self._undone)):
                 if new != old:
                     changes.append(assign([key], new) if new else {"path": [key], "delete": True})
@@ -167,10 +170,11 @@ class TurnLoop:
                 await reply.aio(message, outcome.get("result"), error=outcome.get("error", {}).get("message"))
             state = copy.deepcopy(self._attributes.saved)
             apply_changes(state, copy.deepcopy(update.changes))
-            state.update({key: value for key, value in reserved.items() if value})
+            state.update({key: value for key, value in {**reserved, PENDING_KEY: pending}.items() if value})
             await commit_stash(self._scope, {"state": state})
         self._attributes.commit(update)
-        self._carried, self._undone, self._edits = CarriedCalls(kept), undone, None
+        self._carried = CarriedCalls(kept, PendingCalls(pending, self._scope.stash))
+        self._undone, self._edits = undone, None
 
 
 def _failure(error: Exception) -> Json:

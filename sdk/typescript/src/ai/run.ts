@@ -58,8 +58,9 @@ export class Run {
 
   /** Notes the tool calls among the parts of a model's response. */
   noteRequests(parts: object[] = []): void {
-    for (const { type, toolName, toolCallId } of parts as { type: string; toolName: string; toolCallId: string }[]) {
-      if (type === "tool-call" && !this.scope.attempt) this.scope.turn?.carried.request(toolName, toolCallId);
+    type Part = { type: string; toolName: string; toolCallId: string; providerExecuted?: boolean };
+    for (const { type, toolName, toolCallId, providerExecuted } of parts as Part[]) {
+      if (type === "tool-call" && !providerExecuted && !this.scope.attempt) this.scope.turn?.carried.request(toolName, toolCallId);
     }
   }
 

@@ -10,11 +10,12 @@ import { type Scripted, setUp } from "./model.ts";
 const [CALL, REFUSAL, ANSWER] = [{ calls: [{ tool: "pay", item: "book", id: "reused" }] }, { status: 400 }, { text: "Done" }];
 const deliver = step("deliver", () => null);
 
-async function start(context: TestContext, { streams = false, ownStep = false } = {}) {
+async function start(context: TestContext, { streams = false, ownStep = false, changesState = false } = {}) {
   const { runner, model, requests, load } = await setUp(context);
-  const bank = { payments: 0, error: undefined as Error | undefined };
+  const bank = { payments: 0, error: undefined as Error | undefined, during: (): unknown => null };
   const charge = () => {
     bank.payments++;
+    bank.during();
     if (bank.error) throw bank.error;
     return `receipt-${bank.payments}`;
   };
@@ -23,8 +24,10 @@ async function start(context: TestContext, { streams = false, ownStep = false } 
   const tools = { pay: ownStep ? withPolicy(pay, false) : pay };
   const chat = runner.start(
     actor("chat", {
-      init: () => ({ messages: [] as ModelMessage[], approvalId: "" }),
+      init: () => ({ messages: [] as ModelMessage[], approvalId: "", paid: 0 }),
       async onMessage(state, text: string) {
+        if (text === "status") return;
+        if (changesState) bank.during = () => state.paid++;
         const approval = { type: "tool-approval-response", approvalId: state.approvalId, approved: true } as const;
         if (text === "yes") state.messages.push({ role: "tool", content: [approval] });
         else state.messages = [{ role: "user", content: text }];
@@ -51,7 +54,12 @@ async function start(context: TestContext, { streams = false, ownStep = false } 
     return requests.at(-1)?.body ?? "";
   };
   await say("buy", CALL);
-  return { bank, say };
+  const skipApproval = async () => {
+    runner.crashAt(ownStep ? "charge" : "pay", "during");
+    await chat.send("yes");
+    await chat.resume({ skipTurn: true });
+  };
+  return { bank, say, chat, skipApproval };
 }
 
 for (const options of [{}, { streams: true }, { ownStep: true }]) {
@@ -63,6 +71,31 @@ for (const options of [{}, { streams: true }, { ownStep: true }]) {
     assert.equal(bank.payments, 1);
   });
 }
+
+for (const options of [{}, { streams: true }, { ownStep: true }]) {
+  test(`a call that a skipped turn may have run does not run again, with ${JSON.stringify(options)}`, async (context) => {
+    const { bank, say, skipApproval } = await start(context, options);
+    await skipApproval();
+    await say("yes", REFUSAL, "FAILED");
+    assert.match(await say("yes", ANSWER), /operator skipped/);
+    assert.equal(bank.payments, 1);
+    await say("buy again", CALL);
+    assert.match(await say("yes", ANSWER), /receipt-2/);
+  });
+}
+
+test("other turns do not keep a pending call from running", async (context) => {
+  const { say, chat } = await start(context);
+  await chat.call("onMessage", "status");
+  assert.match(await say("yes", ANSWER), /receipt-1/);
+});
+
+test("a call that Prism failed for changing the state does not run again", async (context) => {
+  const { bank, say } = await start(context, { changesState: true });
+  await say("yes", ANSWER, "FAILED");
+  assert.match(await say("yes", ANSWER), /may have taken effect/);
+  assert.equal(bank.payments, 1);
+});
 
 test("a later approval gets the error of a failed turn's call", async (context) => {
   const { bank, say } = await start(context);

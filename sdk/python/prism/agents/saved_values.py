@@ -119,6 +119,9 @@ class SavedValue:
     def _find_unknown_fields(self, value: Any, stored: Any, kept: int) -> None:
         unknown = self._unknown = self._unknown or UnknownFields()
         unknown.keep(kept)
+        with suppress(Exception):  # An array's comparison has no truth value.
+            if type(value) in (list, dict) and value == stored:
+                return  # Plain data that equals its JSON form has lost nothing.
         items = _array_in([], stored)[1]
         with suppress(Exception):  # Hints are the program's code.
             if type(value) is list and items and len(value) == len(items):

@@ -4,8 +4,11 @@ import asyncio
 import json
 import os
 import re
+import time
 import urllib.error
 import urllib.request
+
+RETRIES_MAX = 50
 
 
 async def read_message(reader):
@@ -20,7 +23,7 @@ def response(value):
     return f"HTTP/1.1 200 OK\r\nContent-Length: {len(body)}\r\n\r\n{body}".encode()
 
 
-def _fetch(method, path, body):
+def _fetch(method, path, body, retries=RETRIES_MAX):
     headers = {"Authorization": f"Bearer {os.environ['TOKEN']}", "Content-Type": "application/json"}
     content = None if body is None else json.dumps(body).encode()
     request = urllib.request.Request(
@@ -31,7 +34,13 @@ def _fetch(method, path, body):
             text = reply.read().decode()
             return json.loads(text) if reply.headers.get_content_subtype() == "json" else text
     except urllib.error.HTTPError as error:
-        raise RuntimeError(f"{method} {path}: {error.read().decode()}") from None
+        text = error.read().decode()
+        refusal = json.loads(text) if error.headers.get_content_subtype().endswith("json") else {}
+        # A call can race with the start that declares the agent's methods. Real clients repeat it.
+        if retries and refusal.get("reason") == "overloaded" and refusal.get("outcome") == "not_applied":
+            time.sleep(0.05)
+            return _fetch(method, path, body, retries - 1)
+        raise RuntimeError(f"{method} {path}: {text}") from None
 
 
 async def api(method, path, body=None):

@@ -34,6 +34,7 @@ from pydantic_core import to_jsonable_python
 from ._json import digest
 from .adapters.provider_errors import MODEL_POLICY, tool_step_policy
 from .adapters.pydantic_ai_clients import disable_client_retries
+from .adapters.pydantic_ai_denials import correct_denials
 from .adapters.pydantic_ai_prompts import RUN_PROMPT, pin_prompt
 from .adapters.pydantic_ai_steps import TOOL_PREVIEW, StepBackend
 from .adapters.pydantic_ai_streams import live, relaying
@@ -187,6 +188,11 @@ class PrismDurability(BaseDurabilityCapability[Any]):
         if isinstance(node, UserPromptNode) and (prompt := RUN_PROMPT.get()) and prompt.edited:
             node.user_prompt = str(prompt.text)
         return await super().before_node_run(ctx, node=node)
+
+    async def before_model_request(self, ctx: RunContext[Any], request_context: Any) -> Any:
+        if self.in_durable_context:
+            request_context.messages = correct_denials(current(), request_context.messages)
+        return await super().before_model_request(ctx, request_context)
 
     async def after_model_request(self, ctx: RunContext[Any], **options: Any) -> ModelResponse:
         response = await super().after_model_request(ctx, **options)

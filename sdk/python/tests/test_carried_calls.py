@@ -2,6 +2,7 @@
 
 # needs: frameworks
 
+import json
 import sys
 import unittest
 from pathlib import Path
@@ -29,6 +30,7 @@ from prism.testing import Runner
 
 agents.set_tracing_disabled(True)
 CALL, REFUSAL, ANSWER = {"calls": [{"tool": "pay", "item": "book"}]}, {"status": 400}, {"text": "Done."}
+DECISIONS = ("yes", "no")
 
 
 @prism.step
@@ -90,6 +92,10 @@ class Cases:
         self.runner.advance("1h")
         self.assertEqual((self.agent.state, self.agent.turns[-1].state), ("WAITING", state))
 
+    def tool_results(self):
+        messages = json.loads(self.model.requests[-1].body)["messages"]
+        return [it["content"] for it in messages if it["role"] == "tool"]
+
     def check_runs_once(self, sent):
         self.start()
         self.say("yes", REFUSAL, "FAILED")
@@ -97,6 +103,7 @@ class Cases:
         self.say("yes", ANSWER)
         self.assertEqual(self.payments, 1)
         self.assertIn(sent, self.model.requests[-1].body)
+        self.assertNotIn("earlier turn", self.model.requests[-1].body)
 
     def test_a_later_approval_gets_the_result(self):
         self.check_runs_once("receipt-1")
@@ -110,6 +117,40 @@ class Cases:
         self.error = TimeoutError("no answer")
         self.check_runs_once("no answer")
         self.assertNotIn("StepFailed", self.model.requests[-1].body)
+
+    def test_a_later_denial_gets_the_result(self):
+        self.start()
+        self.say("yes", REFUSAL, "FAILED")
+        self.say("no", REFUSAL, "FAILED")
+        self.say("no", ANSWER)
+        self.assertEqual(self.payments, 1)
+        (result,) = self.tool_results()
+        self.assertRegex(
+            result, r'^This call already ran.* Its result: "receipt-1"\n\n.*(denied|reject|not appr)'
+        )
+
+    def test_a_later_denial_gets_the_error(self):
+        self.error = TimeoutError("no answer")
+        self.start()
+        self.say("yes", REFUSAL, "FAILED")
+        self.say("no", ANSWER)
+        self.assertRegex(self.tool_results()[0], "^This call already ran.*no answer")
+
+    def test_a_denial_after_a_skipped_turn_says_that_the_call_may_have_run(self):
+        self.start()
+        self.runner.crash_at("tool", when="during")
+        self.agent.send("yes")
+        self.agent.resume(skip_turn=True)
+        self.say("yes", REFUSAL, "FAILED")
+        self.say("no", ANSWER)
+        self.assertRegex(self.tool_results()[0], "^This call may have run")
+
+    def test_a_denial_of_a_call_that_never_ran_is_unchanged(self):
+        self.start()
+        self.say("no", REFUSAL, "FAILED")
+        self.say("no", ANSWER)
+        self.assertEqual(self.payments, 0)
+        self.assertNotIn("earlier turn", self.tool_results()[0])
 
     def test_an_error_that_failed_the_turn_is_not_kept(self):
         self.start()
@@ -176,8 +217,8 @@ class LangGraph(Cases, unittest.TestCase):
         model = ChatOpenAI(model="mock", base_url=self.model.url, api_key="unused", max_retries=0)
         middleware = [HumanInTheLoopMiddleware({"pay": True})]
         graph = create_agent(model, [self.pay], middleware=middleware, checkpointer=PrismSaver())
-        approval = Command(resume={"decisions": [{"type": "approve"}]})
-        await invoke.aio(graph, approval if text == "yes" else {"messages": [text]})
+        decision = Command(resume={"decisions": [{"type": "approve" if text == "yes" else "reject"}]})
+        await invoke.aio(graph, decision if text in DECISIONS else {"messages": [text]})
         if self.confirms:
             await confirm()
 
@@ -220,10 +261,10 @@ class PydanticAI(Cases, unittest.TestCase):
             output_type=[str, pydantic_ai.DeferredToolRequests],
             capabilities=[PrismDurability()],
         )
-        if text != "yes":
+        if text not in DECISIONS:
             return (await agent.run(text)).all_messages_json().decode()
         history = pydantic_ai.ModelMessagesTypeAdapter.validate_json(saved)
-        results = pydantic_ai.DeferredToolResults(approvals={"call_1_0": True})
+        results = pydantic_ai.DeferredToolResults(approvals={"call_1_0": text == "yes"})
         await agent.run(message_history=history, deferred_tool_results=results)
 
 
@@ -234,8 +275,8 @@ class OpenAIAgents(Cases, unittest.TestCase):
             self.pay, needs_approval=True, failure_error_function=lambda _, it: str(it)
         )
         agent = agents.Agent("chat", model=agents.OpenAIChatCompletionsModel("mock", client), tools=[tool])
-        if text != "yes":
+        if text not in DECISIONS:
             return (await agents.Runner.run(agent, text)).to_state().to_string()
         state = await agents.RunState.from_string(agent, saved)
-        state.approve(state.get_interruptions()[0])
+        (state.approve if text == "yes" else state.reject)(state.get_interruptions()[0])
         await agents.Runner.run(agent, state)

@@ -57,14 +57,36 @@ export class CarriedCalls {
 
   /** Notes a call that a model has requested in this turn. */
   request(tool: string, id: string): void {
-    const call = digest([tool, id]);
+    const call = callKey(tool, id);
     this.#requested.add(call);
     this.#pending.request(call);
   }
 
+  get hasKept(): boolean {
+    return this.#kept.length > 0;
+  }
+
+  /** Returns the kept steps of a call that this turn has neither run nor seen requested. */
+  unclaimed(tool: string, id: string): KeptCall["steps"] | undefined {
+    const call = callKey(tool, id);
+    if (this.#requested.has(call)) return undefined;
+    const steps = this.#kept.findLast((entry) => entry.call === call && !this.#hasRun(entry))?.steps ?? {};
+    // The errors for a skipped turn do not show that the call has run.
+    return Object.values(steps).some(({ error }) => error?.kind !== SKIPPED.kind) ? steps : undefined;
+  }
+
+  /** Returns whether an operator skipped a turn while the call was pending. */
+  mayHaveRun(tool: string, id: string): boolean {
+    return this.#pending.mayHaveRun(callKey(tool, id));
+  }
+
+  #hasRun(entry: KeptCall): boolean {
+    return this.#ran.some((other) => isSame(other, entry));
+  }
+
   /** Runs a tool call, whose steps start with `prefix` and get the outcomes that they had in a failed turn. */
   run<T>(prefix: string, { tool, id, input }: { tool: string; id: string; input: string }, body: () => T): T {
-    const call = digest([tool, id]);
+    const call = callKey(tool, id);
     const mayHaveRun = this.#pending.mayHaveRun(call);
     this.#pending.finish(call);
     if (this.#requested.has(call) || callMemo()) return body();
@@ -98,7 +120,7 @@ export class CarriedCalls {
   /** Returns the additions to the stash that ends the turn. */
   update(turn: number, rollsBack: boolean): CallsUpdate {
     const pending = this.#pending.update(turn, rollsBack);
-    const unused = this.#kept.filter((entry) => !this.#ran.some((other) => isSame(other, entry)));
+    const unused = this.#kept.filter((entry) => !this.#hasRun(entry));
     const kept = rollsBack
       ? [...unused, ...this.#ran.filter(({ steps }) => Object.keys(steps).length > 0)]
       : unused.filter(({ call }) => !this.#requested.has(call));
@@ -124,6 +146,11 @@ function afterFatal(step: StepOutcome): StepOutcome | undefined {
   if (!PRISM_KINDS.includes(kind ?? undefined)) return undefined;
   const lost = `the call has run and may have taken effect, but has no result: ${message}`;
   return { ...step, error: { code: "step_failed", message: lost, kind: "OutcomeLost" } };
+}
+
+/** Identifies a call. Some providers number the calls of each response from the start. */
+function callKey(tool: string, id: string): string {
+  return digest([tool, id]);
 }
 
 function isSame(one: KeptCall, other: KeptCall): boolean {

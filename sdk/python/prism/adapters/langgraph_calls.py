@@ -73,6 +73,22 @@ class CallLog:
         )
         return {step: json.loads(outcome) for step, outcome in rows}
 
+    def unclaimed(self, thread: str) -> dict[str, Json]:
+        """Return the undone outcomes of each call that has been neither run nor requested since."""
+        calls: dict[str, Json] = {}
+        for call, step, outcome in self._execute(
+            "SELECT call, step, outcome FROM tool_calls WHERE undone AND thread = ? AND step NOT NULL "
+            f"AND NOT {_SUPERSEDED.format('TRUE')} ORDER BY number",
+            (thread,),
+        ):
+            calls.setdefault(call, {})[step] = json.loads(outcome)
+        return calls
+
+    def seen(self, invocation: str) -> set[str]:
+        """Return the calls that an invocation has requested or finished."""
+        rows = self._execute("SELECT call FROM call_events WHERE invocation = ?", (invocation,))
+        return {call for (call,) in rows}
+
     def keep(self, origin: CallOrigin, key: tuple[str, str, str], outcome: Json, error: bytes | None) -> None:
         """Note the outcome of a call's step. A recalled failure takes the exception of the original."""
         original = (

@@ -11,6 +11,7 @@ from langgraph.types import Command
 
 from .._dual import BLOCKING, call_user, in_thread
 from ..agents.attempt import run_step
+from ..agents.carried_calls import carried_calls_of
 from ..agents.pins import BOOKKEEPING
 from ..agents.scope import Scope
 from ..agents.session import Json, result_of
@@ -59,14 +60,14 @@ class Invocation:
                 return self._values.loads_typed(self._output())
         finally:
             active.discard(scope.path)
-            if scope.turn and not scope.attempt and (carried := scope.session.carried_calls):
+            if carried := carried_calls_of(scope):
                 with self.database.transaction() as database:
                     database.undo.calls.report(scope.path, carried.pending)
 
     def _new_run(self, position: int) -> GraphRun:
         turn = self.scope.turn.number if self.scope.turn else 0
         run = GraphRun(self.scope.session, self.database, self.saver.serde, turn, position)
-        if turn and self.scope.session.carried_calls and not self.scope.attempt:
+        if carried_calls_of(self.scope):
             run.origin = CallOrigin(turn, self.thread, self.scope.path)
         return run
 

@@ -105,7 +105,8 @@ def install() -> None:
             if not (streams and (scope := scope_for(model))):
                 return native(model, input, config, **options)
             request = ModelRequest(scope, model, model._convert_input(input).to_messages(), options)
-            return recorded(request, functools.partial(native, request.sender, input, config, **options))
+            start = functools.partial(native, request.sender, request.sent, config, **options)
+            return recorded(request, start)
 
         return stream
 

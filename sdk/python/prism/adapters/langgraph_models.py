@@ -18,6 +18,7 @@ from ..agents.steps import current_step
 from .hosted_tools import HostedTools, offers_mcp_server
 from .langgraph_carried import note_requests
 from .langgraph_clients import without_client_retries
+from .langgraph_denials import correct_denials
 from .langgraph_scopes import invoked_scope
 from .langgraph_steps import AddedStep, Result, as_callers, enclosing_kind, fingerprint
 from .langgraph_tasks import TaskScope
@@ -57,7 +58,8 @@ class ModelRequest:
         is_hosted = offers_mcp_server(options) or offers_mcp_server(vars(model))
         # A provider's tool is a dict without metadata, so it takes the model's policy.
         self._hosted = HostedTools([tool_step_policy(own_policy(model))] if is_hosted else [])
-        # The model to send the request with.
+        # The messages to send, and the model to send them with.
+        self.sent = correct_denials(scope, messages)
         self.sender = without_client_retries(model) if is_hosted and self._is_step() else model
 
     def _is_step(self) -> bool:
@@ -144,14 +146,14 @@ def install() -> None:
         if not (scope := scope_for(model)):
             return native(model, messages, *args, **options)
         request = ModelRequest(scope, model, messages, options)
-        call = functools.partial(native, request.sender, messages, *args, **options)
+        call = functools.partial(native, request.sender, request.sent, *args, **options)
         return chat_result(block(request.run(call)))
 
     async def agenerate(model: BaseChatModel, messages: Any, *args: Any, **options: Any) -> ChatResult:
         if not (scope := scope_for(model)):
             return await native_async(model, messages, *args, **options)
         request = ModelRequest(scope, model, messages, options)
-        call = functools.partial(native_async, request.sender, messages, *args, **options)
+        call = functools.partial(native_async, request.sender, request.sent, *args, **options)
         return chat_result(await request.run(call))
 
     @functools.wraps(with_fallbacks)

@@ -28,6 +28,7 @@ from ..agents.steps import current_step, report_usage
 from ..errors import UsageError
 from .hosted_tools import HostedTools
 from .model_steps import run_model_step
+from .openai_agents_denials import correct_denials
 from .openai_agents_policies import policy_of_model, policy_of_tool, step_request
 from .openai_agents_responses import dump_response, dump_stream, load_events, load_response, usage_of
 from .provider_errors import INCOMPLETE_STREAM
@@ -57,7 +58,7 @@ class DurableModel:
         return False  # A replay sends no request that the model could report.
 
     async def get_response(self, *args: Any, **kwargs: Any) -> ModelResponse:
-        async def request() -> Json:
+        async def request(*args: Any, **kwargs: Any) -> Json:
             response = await self._model.get_response(*args, **kwargs)
             report_usage(tokens=response.usage.total_tokens)
             return dump_response(response)
@@ -66,17 +67,26 @@ class DurableModel:
 
     async def stream_response(self, *args: Any, **kwargs: Any) -> AsyncIterator[Any]:
         """Yield the recorded response, so that the program sees the same events in a replay."""
-        record = await _run_request(lambda: _read(self._model.stream_response(*args, **kwargs)), args, kwargs)
-        for event in load_events(record):
+
+        async def request(*args: Any, **kwargs: Any) -> Json:
+            return await _read(self._model.stream_response(*args, **kwargs))
+
+        for event in load_events(await _run_request(request, args, kwargs)):
             yield event
 
 
-async def _run_request(request: Callable[[], Awaitable[Json]], args: Any, kwargs: Json) -> Json:
+async def _run_request(request: Callable[..., Awaitable[Json]], args: Any, kwargs: Json) -> Json:
     arguments = _SIGNATURE.bind_partial(None, *args, **kwargs).arguments
     _refuse_local_tools(arguments["tools"])
     hosted = HostedTools([policy_of_tool(it) for it in arguments["tools"] if isinstance(it, HostedMCPTool)])
     scope, policy = current(), policy_of_model()
     policy.update(hosted.crash_policy())
+    # A custom model may name its parameters differently, so the input keeps its place.
+    sent = correct_denials(scope, arguments["input"], arguments["tools"])
+    if "input" in kwargs:
+        kwargs = {**kwargs, "input": sent}
+    else:
+        args = (args[0], sent, *args[2:])
 
     def retries(error: Exception) -> bool:
         return hosted.allow_retry(error) and not isinstance(error, AgentsException)
@@ -84,7 +94,7 @@ async def _run_request(request: Callable[[], Awaitable[Json]], args: Any, kwargs
     async def attempt() -> Json:
         try:
             with provider_managed_retries_disabled(True):
-                return await request()
+                return await request(*args, **kwargs)
         except ModelBehaviorError as error:
             if usage := getattr(error, "_terminal_usage", None):
                 report_usage(tokens=usage.total_tokens)

@@ -49,6 +49,11 @@ def load_output(tool: FunctionTool, recorded: Any) -> tuple[Any, Json]:
     return recorded["output"], details
 
 
+def plain_output(recorded: Any) -> Any:
+    """Return the output as JSON, without its details."""
+    return recorded["output"] if isinstance(recorded, dict) and _RESERVED in recorded else recorded
+
+
 def _content(part: Any) -> Any:
     return part.model_dump(mode="json", exclude_none=True) if isinstance(part, _CONTENTS) else part
 

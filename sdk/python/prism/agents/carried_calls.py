@@ -31,8 +31,9 @@ _SKIPPED = (
     "the call was not run now, because it may have run in a turn that an operator skipped; "
     "check before requesting it again"
 )
+TURN_SKIPPED = "TurnSkipped"
 # The kinds of the errors that stand in for a call's outcome. They are meant for the model.
-STAND_IN_KINDS = ("OutcomeLost", "ResultTooLarge", "TurnSkipped")
+STAND_IN_KINDS = ("OutcomeLost", "ResultTooLarge", TURN_SKIPPED)
 # Prism raises these, possibly after the call's effect. A timeout has no kind.
 _PRISM_KINDS = (None, ApiError.__name__, UnrecordableResult.__name__, UsageError.__name__)
 CALL_MEMO: ContextVar[CallMemo | None] = ContextVar("prism_call_memo", default=None)
@@ -63,7 +64,7 @@ class CallMemo:
     def recall(self, name: str) -> Json | None:
         """Return the outcome that a step had before the rollback."""
         if not (step := copy.deepcopy(self._kept.get(self._relative(name)))):
-            return _stand_in(name, "TurnSkipped", _SKIPPED) if self._may_have_run else None
+            return _stand_in(name, TURN_SKIPPED, _SKIPPED) if self._may_have_run else None
         rename_step(step.get("result"), step["name"], name)
         return {**step, "name": name}
 
@@ -97,6 +98,11 @@ class CarriedCalls:
         kept: Json = next((it["steps"] for it in self.kept if _key(it) == (call, arguments)), {})
         ran = self._ran.setdefault((call, arguments), dict(kept))
         return CallMemo(path, kept, ran.__setitem__, self.pending.may_have_run(call))
+
+    def unclaimed(self) -> dict[str, Json]:
+        """Return the kept steps of each call that this turn has neither run nor seen requested."""
+        unused = [it for it in self.kept if _key(it) not in self._ran]
+        return {it["call"]: it["steps"] for it in unused if it["call"] not in self._requested}
 
     def note_failure(self, error: BaseException) -> None:
         """Note the steps that have ended the turn. Their outcomes would end every later one."""
@@ -145,18 +151,22 @@ def call_key(tool: object, call_id: object) -> str:
     return digest([tool, call_id])
 
 
+def carried_calls_of(scope: Scope) -> CarriedCalls | None:
+    """Return the calls of the turn that a scope belongs to. A replay skips the code inside a step."""
+    return scope.session.carried_calls if scope.turn and not scope.attempt else None
+
+
 def note_requests(scope: Scope, calls: Iterable[tuple[object, object]]) -> None:
     """Note the tool and the ID of each call in a model's response."""
-    if scope.turn and not scope.attempt and scope.session.carried_calls:
+    if carried := carried_calls_of(scope):
         for tool, call_id in calls:
-            scope.session.carried_calls.request(call_key(tool, call_id))
+            carried.request(call_key(tool, call_id))
 
 
 @contextmanager
 def tool_call(fiber: Scope, tool: str, call_id: str, arguments: object) -> Iterator[None]:
     """Give the steps in a tool call's fiber the outcomes that they had in a failed turn."""
-    calls = fiber.session.carried_calls if fiber.turn and not fiber.attempt else None
-    if not calls:
+    if not (calls := carried_calls_of(fiber)):
         yield
         return
     call = call_key(tool, call_id)

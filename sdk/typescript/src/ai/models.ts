@@ -3,6 +3,7 @@
 import { gateway } from "ai";
 
 import type { Attempt } from "../attempt.ts";
+import type { PromptMessage } from "./denials.ts";
 import { type HostedOptions, hostedPolicies } from "./hosted.ts";
 import { type ChunkTimeouts, type Part, charge, endedEarly, readParts, withUrl } from "./parts.ts";
 import type { Run } from "./run.ts";
@@ -18,7 +19,7 @@ interface Response {
   response?: { timestamp?: Date; headers?: unknown; body?: unknown };
 }
 
-type Send = (options: HostedOptions & { abortSignal?: AbortSignal }) => PromiseLike<Response>;
+type Send = (options: HostedOptions & { abortSignal?: AbortSignal; prompt?: PromptMessage[] | string }) => PromiseLike<Response>;
 
 const REQUESTS = ["doGenerate", "doStream", "doEmbed", "doRerank"];
 const originals = new WeakMap<object, object>();
@@ -32,7 +33,8 @@ export function durableModel(run: Run, given: unknown, kind: ModelKind, limits: 
   const model = (originals.get(resolved) ?? resolved) as Record<string | symbol, unknown>;
   const request = (method: string): Send => {
     const send = (options: object) => (model[method] as Send)(options);
-    return async (options) => {
+    return async (original) => {
+      const options = run.withCorrectedDenials(original);
       const { parts, ...response } = await run.request({
         label: "model",
         preview: JSON.stringify(model.modelId ?? ""),

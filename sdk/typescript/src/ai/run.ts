@@ -3,11 +3,13 @@
 import { createHash } from "node:crypto";
 
 import type { Attempt } from "../attempt.ts";
+import type { CarriedCalls } from "../carried.ts";
 import { UsageError } from "../errors.ts";
 import { define } from "../perform.ts";
 import { type Scope, currentScope } from "../scope.ts";
 import { type StepOptions, recorder } from "../steps.ts";
 import { digest } from "../values.ts";
+import { type PromptMessage, correctDenials } from "./denials.ts";
 import { RequestFailure, rebuiltRequestError, retryAfter } from "./failures.ts";
 import { toolAttempts } from "./hosted.ts";
 
@@ -40,6 +42,8 @@ export class Run {
   readonly scope: Scope;
   /** The options that `withPolicy` gave to the call's tools, by name. */
   readonly toolPolicies = new Map<string, StepOptions>();
+  /** The names of the tools that have `toModelOutput`. */
+  readonly filteredTools = new Set<string>();
   maxRetries: number | undefined;
   /** An error that must reach the program, although the library would continue after it. */
   failure: { error: unknown } | undefined;
@@ -56,18 +60,28 @@ export class Run {
     if (this.failure) throw this.failure.error;
   }
 
+  /** The calls of the actor's turn. A replay skips the code inside a step, so that code has none. */
+  get #carried(): CarriedCalls | undefined {
+    return this.scope.attempt ? undefined : this.scope.turn?.carried;
+  }
+
+  /** Returns a request's options, with a prompt in which no denial hides an earlier run of its call. */
+  withCorrectedDenials<Options extends { prompt?: PromptMessage[] | string }>(options: Options): Options {
+    const [{ prompt }, calls] = [options, this.#carried];
+    return calls && Array.isArray(prompt) ? { ...options, prompt: correctDenials(prompt, calls, this.filteredTools) } : options;
+  }
+
   /** Notes the tool calls among the parts of a model's response. */
   noteRequests(parts: object[] = []): void {
     type Part = { type: string; toolName: string; toolCallId: string; providerExecuted?: boolean };
     for (const { type, toolName, toolCallId, providerExecuted } of parts as Part[]) {
-      if (type === "tool-call" && !providerExecuted && !this.scope.attempt) this.scope.turn?.carried.request(toolName, toolCallId);
+      if (type === "tool-call" && !providerExecuted) this.#carried?.request(toolName, toolCallId);
     }
   }
 
   /** Runs a tool call. If a failed turn has already run it, its steps get the outcomes that they had then. */
   toolCall<T>(call: { tool: string; id: string; input: string }, body: () => T): T {
-    const { turn, attempt, prefix } = this.scope;
-    return turn && !attempt ? turn.carried.run(prefix, call, body) : body();
+    return this.#carried ? this.#carried.run(this.scope.prefix, call, body) : body();
   }
 
   /** Returns an ID that is the same in a replay. */

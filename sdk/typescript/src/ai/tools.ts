@@ -38,6 +38,7 @@ export function withPolicy<T extends object>(tool: T, policy: StepOptions | fals
 export function durableTools(run: Run, tools: Record<string, Tool | undefined>): Record<string, Tool | undefined> {
   const wrapped = Object.entries(tools).map(([name, tool]) => {
     if (tool?.[POLICY]) run.toolPolicies.set(name, tool[POLICY]);
+    if (tool?.toModelOutput) run.filteredTools.add(name);
     if (typeof tool?.execute !== "function") return [name, tool];
     const [execute, policy = {}] = [tool.execute.bind(tool), tool[POLICY]];
     const call = policy ? inStep(run, name, tool, execute, policy) : inFiber(run, name, execute);

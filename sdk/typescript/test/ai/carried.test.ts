@@ -28,8 +28,8 @@ async function start(context: TestContext, { streams = false, ownStep = false, c
       async onMessage(state, text: string) {
         if (text === "status") return;
         if (changesState) bank.during = () => state.paid++;
-        const approval = { type: "tool-approval-response", approvalId: state.approvalId, approved: true } as const;
-        if (text === "yes") state.messages.push({ role: "tool", content: [approval] });
+        const approval = { type: "tool-approval-response", approvalId: state.approvalId, approved: text === "yes" } as const;
+        if (text === "yes" || text === "no") state.messages.push({ role: "tool", content: [approval] });
         else state.messages = [{ role: "user", content: text }];
         try {
           const options = { model, tools, messages: state.messages };
@@ -67,10 +67,39 @@ for (const options of [{}, { streams: true }, { ownStep: true }]) {
     const { bank, say } = await start(context, options);
     await say("yes", REFUSAL, "FAILED");
     await say("yes", REFUSAL, "FAILED");
-    assert.match(await say("yes", ANSWER), /receipt-1/);
+    assert.match(await say("yes", ANSWER), /"content":"receipt-1"/);
     assert.equal(bank.payments, 1);
   });
 }
+
+for (const streams of [false, true]) {
+  test(`a later denial gets the result of a failed turn's call, with streams: ${streams}`, async (context) => {
+    const { bank, say } = await start(context, { streams });
+    await say("yes", REFUSAL, "FAILED");
+    await say("no", REFUSAL, "FAILED");
+    assert.match(await say("no", ANSWER), /This call already ran.*receipt-1.*denied/);
+    assert.equal(bank.payments, 1);
+  });
+}
+
+test("a later denial does not show the model the results of a tool's inner steps", async (context) => {
+  const { say } = await start(context, { ownStep: true });
+  await say("yes", REFUSAL, "FAILED");
+  assert.match(await say("no", ANSWER), /^(?!.*receipt).*This call already ran/);
+});
+
+test("a denial after a skipped turn says that the call may have run", async (context) => {
+  const { say, skipApproval } = await start(context);
+  await skipApproval();
+  await say("yes", REFUSAL, "FAILED");
+  assert.match(await say("no", ANSWER), /This call may have run/);
+});
+
+test("a denial of a call that never ran is unchanged", async (context) => {
+  const { bank, say } = await start(context);
+  assert.doesNotMatch(await say("no", ANSWER), /earlier turn/);
+  assert.equal(bank.payments, 0);
+});
 
 for (const options of [{}, { streams: true }, { ownStep: true }]) {
   test(`a call that a skipped turn may have run does not run again, with ${JSON.stringify(options)}`, async (context) => {

@@ -2,6 +2,7 @@
 
 # needs: frameworks
 
+import asyncio
 import json
 import sys
 import unittest
@@ -24,6 +25,8 @@ from pydantic_ai.providers.openai import OpenAIProvider
 
 import prism
 import prism.openai_agents
+from prism.agents.carried_calls import CarriedCalls
+from prism.agents.pending_calls import PendingCalls
 from prism.langgraph import PrismSaver, invoke
 from prism.pydantic_ai import PrismDurability
 from prism.testing import Runner
@@ -180,6 +183,33 @@ class Cases:
         self.say("yes", ANSWER)
         self.assertEqual(self.payments, 1)
 
+    def test_a_call_that_the_program_cancelled_does_not_run_again(self):
+        async def pay(item: str) -> str:
+            """Pay for an item."""
+            self.payments += 1
+            self.began.set()
+            await asyncio.sleep(60)
+
+        @prism.step
+        async def await_payment():
+            await self.began.wait()
+
+        async def cancelled_chat(saved, text):
+            self.began = asyncio.Event()
+            task = asyncio.create_task(chat(saved, text))
+            await await_payment()
+            task.cancel()
+            await asyncio.wait([task])
+            raise TimeoutError
+
+        self.pay, chat = pay, self.chat
+        self.start()
+        with mock.patch.object(self, "chat", cancelled_chat):
+            self.say("yes", ANSWER, "FAILED")
+        self.say("yes", ANSWER)
+        self.assertEqual(self.payments, 1)
+        self.assertIn("cancelled while it ran", self.tool_results()[0])
+
     def test_a_call_that_a_skipped_turn_may_have_run_does_not_run_again(self):
         self.start()
         self.runner.crash_at("tool", when="during")
@@ -208,6 +238,16 @@ class Cases:
         self.say("buy again", CALL)
         self.say("yes", ANSWER)
         self.assertEqual(self.payments, 2)
+
+
+class Limits(unittest.TestCase):
+    def test_large_results_do_not_displace_a_call(self):
+        calls = CarriedCalls([], PendingCalls(None, 0))
+        for call in "abcde":
+            memo = calls.memo(call, call, "")
+            memo.remember(f"{call}/tool", {"state": "COMPLETED", "result": "x" * 1_000_000})
+        states = [it["steps"]["/tool"]["state"] for it in calls.after_turn(rolled_back=True)]
+        self.assertEqual(states, ["FAILED", *["COMPLETED"] * 4])
 
 
 class LangGraph(Cases, unittest.TestCase):

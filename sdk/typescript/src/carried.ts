@@ -4,7 +4,7 @@
 
 import { AsyncLocalStorage } from "node:async_hooks";
 
-import { ApiError, StepFailed, UsageError, ValueError, causes } from "./errors.ts";
+import { ApiError, StepCancelled, StepFailed, UsageError, ValueError, causes } from "./errors.ts";
 import { type CallsUpdate, PendingCalls } from "./pending-calls.ts";
 import { type Json, digest } from "./values.ts";
 import type { StepOutcome } from "./wire.ts";
@@ -14,6 +14,9 @@ const STATE_KEY = "toolCalls";
 const CALLS_MAX = 100;
 const RESULT_BYTES_MAX = 1 << 20;
 const TOTAL_BYTES_MAX = 4 << 20;
+const SMALL_RESULT_BYTES = 4 << 10;
+const OUTCOME_LOST = "OutcomeLost";
+const INTERRUPTED = { code: "step_failed", message: "the call was cancelled while it ran, and may have taken effect", kind: OUTCOME_LOST };
 const TOO_LARGE = { code: "step_failed", message: "the call has run, but its result was too large to keep", kind: "ResultTooLarge" };
 const SKIPPED = {
   code: "step_failed",
@@ -22,6 +25,12 @@ const SKIPPED = {
 };
 // Prism raises these, possibly after the call's effect. A timeout has no kind.
 const PRISM_KINDS = [undefined, ApiError.name, UsageError.name, ValueError.name];
+
+export interface ToolCall {
+  tool: string;
+  id: string;
+  input: string;
+}
 
 interface KeptCall {
   call: string;
@@ -85,7 +94,7 @@ export class CarriedCalls {
   }
 
   /** Runs a tool call, whose steps start with `prefix` and get the outcomes that they had in a failed turn. */
-  run<T>(prefix: string, { tool, id, input }: { tool: string; id: string; input: string }, body: () => T): T {
+  async run(prefix: string, { tool, id, input }: ToolCall, body: () => unknown): Promise<unknown> {
     const call = callKey(tool, id);
     const mayHaveRun = this.#pending.mayHaveRun(call);
     this.#pending.finish(call);
@@ -94,18 +103,27 @@ export class CarriedCalls {
     const kept = this.#kept.find((other) => isSame(other, entry))?.steps ?? {};
     entry.steps = { ...kept, ...this.#ran.find((other) => isSame(other, entry))?.steps };
     this.#ran = [...this.#ran.filter((other) => !isSame(other, entry)), entry];
+    const running = new Set<string>();
     const remember = ({ name, state, result, error }: StepOutcome) => {
       if (state !== "COMPLETED" && state !== "FAILED") return;
-      const fits = bytesOf(result ?? null) <= RESULT_BYTES_MAX;
-      const outcome = fits ? { name, state, result, error } : { name, state: "FAILED", error: TOO_LARGE };
+      running.delete(name);
+      const outcome = limited({ name, state, result, error }, RESULT_BYTES_MAX);
       entry.steps[name.slice(prefix.length)] = JSON.parse(JSON.stringify(outcome)) as StepOutcome;
     };
     const recall = (name: string): StepOutcome | undefined => {
       const step = kept[name.slice(prefix.length)];
       if (step) return { ...structuredClone(step), name };
-      return mayHaveRun ? { name, state: "FAILED", error: SKIPPED } : undefined;
+      if (mayHaveRun) return { name, state: "FAILED", error: SKIPPED };
+      running.add(name);
+      return undefined;
     };
-    return storage.run({ recall, remember }, body);
+    try {
+      return await storage.run({ recall, remember }, body);
+    } catch (error) {
+      // Without an outcome, these steps would run again.
+      if (error instanceof StepCancelled) for (const name of running) remember({ name, state: "FAILED", error: INTERRUPTED });
+      throw error;
+    }
   }
 
   /** Replaces the outcomes of the steps that have ended the turn, or they would end every later one. */
@@ -122,9 +140,8 @@ export class CarriedCalls {
     const pending = this.#pending.update(turn, rollsBack);
     const unused = this.#kept.filter((entry) => !this.#hasRun(entry));
     const kept = rollsBack
-      ? [...unused, ...this.#ran.filter(({ steps }) => Object.keys(steps).length > 0)]
+      ? withinLimits([...unused, ...this.#ran.filter(({ steps }) => Object.keys(steps).length > 0)])
       : unused.filter(({ call }) => !this.#requested.has(call));
-    while (kept.length > CALLS_MAX || (this.#ran.length > 0 && bytesOf(kept) > TOTAL_BYTES_MAX)) kept.shift();
     const [path, value] = [[STATE_KEY], kept as unknown as Json];
     const isUnchanged = kept.length === this.#kept.length && kept.every((entry, at) => entry === this.#kept[at]);
     return {
@@ -139,13 +156,29 @@ export class CarriedCalls {
   }
 }
 
+/** Drops old results before whole calls, because a call that is not kept runs again. */
+function withinLimits(all: KeptCall[]): KeptCall[] {
+  const calls = all.slice(-CALLS_MAX);
+  for (const [index, call] of calls.entries()) {
+    if (bytesOf(calls) <= TOTAL_BYTES_MAX) return calls;
+    const steps = Object.entries(call.steps).map(([key, step]) => [key, limited(step, SMALL_RESULT_BYTES)] as const);
+    calls[index] = { ...call, steps: Object.fromEntries(steps) };
+  }
+  while (bytesOf(calls) > TOTAL_BYTES_MAX) calls.shift();
+  return calls;
+}
+
+function limited(step: StepOutcome, bytesMax: number): StepOutcome {
+  return bytesOf(step) <= bytesMax ? step : { name: step.name, state: "FAILED", error: TOO_LARGE };
+}
+
 /** A step runs again after its own error. After an error of Prism, it gets one that goes to the model. */
 function afterFatal(step: StepOutcome): StepOutcome | undefined {
   const { kind, message = "" } = step.error ?? {};
-  if (kind === "OutcomeLost" || kind === TOO_LARGE.kind) return step;
+  if (kind === OUTCOME_LOST || kind === TOO_LARGE.kind) return step;
   if (!PRISM_KINDS.includes(kind ?? undefined)) return undefined;
   const lost = `the call has run and may have taken effect, but has no result: ${message}`;
-  return { ...step, error: { code: "step_failed", message: lost, kind: "OutcomeLost" } };
+  return { ...step, error: { code: "step_failed", message: lost, kind: OUTCOME_LOST } };
 }
 
 /** Identifies a call. Some providers number the calls of each response from the start. */

@@ -50,8 +50,11 @@ def tool_call(tool: BaseTool, given: Any, options: Json) -> Iterator[None]:
         with database.transaction():
             database.undo.calls.finish(origin, call)
 
+    memo = None if kept is None else CallMemo(scope.memo.path, kept, keep, may_have_run)
+    if memo:
+        scope.graph_run.call_memos.append(memo)
     try:
-        with nullcontext() if kept is None else CallMemo(scope.memo.path, kept, keep, may_have_run).applied():
+        with memo.applied() if memo else nullcontext():
             yield
     except GraphBubbleUp:
         raise  # The call waits for the answer to its interrupt.

@@ -10,6 +10,7 @@ from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any
 
 from ..agents.awake import keep_awake
+from ..agents.carried_calls import CallMemo
 from ..agents.history import ancestors
 from ..agents.memo import StepMemo
 from ..agents.scope import Scope
@@ -36,6 +37,8 @@ class GraphRun:
         # The steps of the model requests that have failed, and the exceptions of the tool calls.
         self.failed_requests: set[str] = set()
         self.tool_errors: dict[str, Exception] = {}
+        # The memos of the carried-over tool calls.
+        self.call_memos: list[CallMemo] = []
         self.tasks: dict[str, TaskScope] = {}
         self.paths: set[str] = set()
         # The namespaces of the graph and of its subgraphs that have checkpoints.
@@ -58,6 +61,9 @@ class GraphRun:
     def cancel(self) -> None:
         """End the waits of nodes in threads, which asyncio cannot cancel, and refuse their next steps."""
         self.cancelled = True
+        # The tasks stop in the background, possibly after the turn's undo.
+        for memo in self.call_memos:
+            memo.interrupt()
         for name in self._own(self.session.awaited()):
             self.session.cancellations.add(name)
 

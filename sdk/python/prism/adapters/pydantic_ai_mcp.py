@@ -38,7 +38,7 @@ class McpConnection:
         """Connect in a step of its own, because the tool call's `step` gets only one attempt."""
         if step in scope.session.history.sequences or not scope.session.replays:
             return
-        if (memo := CALL_MEMO.get()) and memo.recall(step):
+        if (memo := CALL_MEMO.get()) and memo.has_outcome(step):
             return
         opened = False
 

@@ -6,13 +6,14 @@ A call is carried over if no model requested it in the turn that runs it, as whe
 from __future__ import annotations
 
 import copy
+import sys
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, nullcontext
 from contextvars import ContextVar
 from typing import TYPE_CHECKING
 
 from .._json import digest, dumps
-from ..errors import ApiError, StepFailed, UnrecordableResult, UsageError
+from ..errors import ApiError, StepCancelled, StepFailed, UnrecordableResult, UsageError
 from .memo import StepMemo
 from .mutations import rename_step
 from .pending_calls import PendingCalls
@@ -26,11 +27,13 @@ STATE_KEY = "_tool_calls"
 CALLS_MAX = 100
 _RESULT_BYTES_MAX = 1 << 20
 _TOTAL_BYTES_MAX = 4 << 20
-_TOO_LARGE = {"code": "step_failed", "message": "the call has run, but its result was too large to keep"}
+_SMALL_RESULT_BYTES = 4 << 10
+_TOO_LARGE = "the call has run, but its result was too large to keep"
 _SKIPPED = (
     "the call was not run now, because it may have run in a turn that an operator skipped; "
     "check before requesting it again"
 )
+_INTERRUPTED = "the call was cancelled while it ran, and may have taken effect"
 TURN_SKIPPED = "TurnSkipped"
 # The kinds of the errors that stand in for a call's outcome. They are meant for the model.
 STAND_IN_KINDS = ("OutcomeLost", "ResultTooLarge", TURN_SKIPPED)
@@ -48,6 +51,7 @@ class CallMemo:
     def __init__(self, path: str, kept: Json, keep: Callable[[str, Json], None], may_have_run: bool) -> None:
         self._may_have_run = may_have_run
         self._relative, self._kept, self._keep = StepMemo(path, None).relative, kept, keep
+        self._running: set[str] = set()
 
     @contextmanager
     def applied(self) -> Iterator[None]:
@@ -58,23 +62,42 @@ class CallMemo:
         token = CALL_MEMO.set(self if applies else outer)
         try:
             yield
+        except BaseException as error:
+            if _is_cancellation(error):
+                self.interrupt()
+            raise
         finally:
             CALL_MEMO.reset(token)
+            # A step that the tool itself has abandoned, such as the loser of a race, keeps no outcome.
+            self._running.clear()
+
+    def interrupt(self) -> None:
+        """Give the running steps of a cancelled call an outcome, so that they do not run again."""
+        running, self._running = self._running, set()
+        for name in sorted(running):
+            self.remember(name, _stand_in(name, "OutcomeLost", _INTERRUPTED))
+
+    def has_outcome(self, name: str) -> bool:
+        """Return whether a step would be recalled instead of running."""
+        return self._may_have_run or self._relative(name) in self._kept
 
     def recall(self, name: str) -> Json | None:
-        """Return the outcome that a step had before the rollback."""
+        """Return the outcome that a step had before the rollback. Without one, the step is about to run."""
+        if not self.has_outcome(name):
+            self._running.add(name)
+            return None
         if not (step := copy.deepcopy(self._kept.get(self._relative(name)))):
-            return _stand_in(name, TURN_SKIPPED, _SKIPPED) if self._may_have_run else None
+            return _stand_in(name, TURN_SKIPPED, _SKIPPED)
         rename_step(step.get("result"), step["name"], name)
         return {**step, "name": name}
 
     def remember(self, name: str, step: Json) -> None:
         """Note a step's outcome."""
         if step["state"] in ("COMPLETED", "FAILED"):
+            self._running.discard(name)
             outcome: Json = {field: step[field] for field in ("state", "result", "error") if field in step}
-            if len(dumps(outcome)) > _RESULT_BYTES_MAX:
-                outcome = {"state": "FAILED", "error": {**_TOO_LARGE, "kind": "ResultTooLarge"}}
-            self._keep(self._relative(name), {**copy.deepcopy(outcome), "name": name})
+            outcome = _limited({**outcome, "name": name}, _RESULT_BYTES_MAX)
+            self._keep(self._relative(name), copy.deepcopy(outcome))
 
 
 class CarriedCalls:
@@ -121,9 +144,30 @@ class CarriedCalls:
             steps = {key: after_fatal(it) if it["name"] in self._fatal else it for key, it in steps.items()}
             if steps := {key: it for key, it in steps.items() if it}:
                 kept.append({"call": call, "arguments": arguments, "steps": steps})
-        while len(kept) > CALLS_MAX or len(dumps(kept)) > _TOTAL_BYTES_MAX:
-            del kept[0]
-        return kept
+        return _within_limits(kept)
+
+
+def _within_limits(calls: list[Json]) -> list[Json]:
+    """Drop old results before whole calls, because a call that is not kept runs again."""
+    calls = calls[-CALLS_MAX:]
+    for index, call in enumerate(calls):
+        if len(dumps(calls)) <= _TOTAL_BYTES_MAX:
+            return calls
+        steps = {key: _limited(step, _SMALL_RESULT_BYTES) for key, step in call["steps"].items()}
+        calls[index] = {**call, "steps": steps}
+    while len(dumps(calls)) > _TOTAL_BYTES_MAX:
+        del calls[0]
+    return calls
+
+
+def _limited(step: Json, bytes_max: int) -> Json:
+    return step if len(dumps(step)) <= bytes_max else _stand_in(step["name"], "ResultTooLarge", _TOO_LARGE)
+
+
+def _is_cancellation(error: BaseException) -> bool:
+    """A blocking program does not import asyncio."""
+    asyncio = sys.modules.get("asyncio")
+    return isinstance(error, (StepCancelled, asyncio.CancelledError) if asyncio else StepCancelled)
 
 
 def _key(entry: Json) -> tuple[str, str]:

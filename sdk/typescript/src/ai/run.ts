@@ -3,7 +3,7 @@
 import { createHash } from "node:crypto";
 
 import type { Attempt } from "../attempt.ts";
-import type { CarriedCalls } from "../carried.ts";
+import type { CarriedCalls, ToolCall } from "../carried.ts";
 import { UsageError } from "../errors.ts";
 import { define } from "../perform.ts";
 import { type Scope, currentScope } from "../scope.ts";
@@ -80,7 +80,7 @@ export class Run {
   }
 
   /** Runs a tool call. If a failed turn has already run it, its steps get the outcomes that they had then. */
-  toolCall<T>(call: { tool: string; id: string; input: string }, body: () => T): T {
+  toolCall(call: ToolCall, body: () => unknown): unknown {
     return this.#carried ? this.#carried.run(this.scope.prefix, call, body) : body();
   }
 

@@ -1,8 +1,9 @@
 // An approved tool call runs once, although its turn fails and the rollback restores the approval.
 
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { type TestContext, test } from "node:test";
-import { PermanentError, actor, step } from "prism";
+import { PermanentError, actor, currentStep, fiber, step } from "prism";
 import { type ModelMessage, generateText, streamText, tool, withPolicy } from "prism/ai";
 import { z } from "zod";
 import { type Scripted, setUp } from "./model.ts";
@@ -112,6 +113,46 @@ for (const options of [{}, { streams: true }, { ownStep: true }]) {
     assert.match(await say("yes", ANSWER), /receipt-2/);
   });
 }
+
+test("a call that the program cancelled does not run again", async (context) => {
+  const { runner, model, requests } = await setUp(context, CALL, ANSWER);
+  const began = Promise.withResolvers<null>();
+  const awaitPayment = step("awaitPayment", () => began.promise);
+  let payments = 0;
+  const execute = async () => {
+    began.resolve(null);
+    if (++payments === 1) await once(currentStep().signal, "abort");
+    return "receipt";
+  };
+  const tools = { pay: tool({ inputSchema: z.object({ item: z.string() }), needsApproval: true, execute }) };
+  const chat = runner.start(
+    actor("chat", {
+      init: () => ({ messages: [{ role: "user", content: "buy" }] as ModelMessage[] }),
+      async onMessage({ messages }, cancels: boolean) {
+        const run = fiber("run", () => generateText({ model, tools, messages }));
+        if (cancels) {
+          await awaitPayment();
+          run.cancel();
+          await run.catch(() => null);
+          await deliver();
+          throw new Error("too slow");
+        }
+        const { content, response } = await run;
+        messages.push(...response.messages);
+        for (const part of content) {
+          if (part.type !== "tool-approval-request") continue;
+          messages.push({ role: "tool", content: [{ type: "tool-approval-response", approvalId: part.approvalId, approved: true }] });
+        }
+      },
+    }),
+  );
+  await chat.call("onMessage", false);
+  runner.crashAt("deliver");
+  await assert.rejects(chat.call("onMessage", true), /too slow/);
+  await chat.call("onMessage", false);
+  assert.equal(payments, 1);
+  assert.match(requests.at(-1)?.body ?? "", /cancelled while it ran/);
+});
 
 test("other turns do not keep a pending call from running", async (context) => {
   const { say, chat } = await start(context);

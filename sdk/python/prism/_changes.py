@@ -6,16 +6,16 @@ import functools
 import os
 import sys
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Iterator, Set
 from enum import Enum
-from itertools import islice
 from operator import is_
 from types import SimpleNamespace
 from typing import Any
 
 from ._json import digest, restore, store
 
-Change = tuple[tuple[Any, ...], Any, Any]
+Path = tuple[Any, ...]
+Change = tuple[Path, Any, Any]
 SCALARS = frozenset((type(None), bool, int, float, str))
 ABSENT: Any = object()
 _LIBRARIES = tuple(os.path.dirname(path) + os.sep for path in (os.__file__, __file__))
@@ -37,7 +37,8 @@ def _holds_data(kind: Any) -> bool:
     return bool(file) and not (is_library(file) or issubclass(kind, Enum))
 
 
-def _entries(value: Any) -> dict[Any, Any] | list[Any]:
+def entries_of(value: Any) -> dict[Any, Any] | list[Any]:
+    """Return a shallow copy of an object's items or public fields."""
     if isinstance(value, dict):
         return dict(value)
     if isinstance(value, (list, tuple, deque)):
@@ -50,14 +51,19 @@ def _entries(value: Any) -> dict[Any, Any] | list[Any]:
     return {name: getattr(value, name, None) for name in names if not name.startswith("_")}
 
 
-def children(value: Any, limit: int | None = None) -> list[tuple[Any, Any]]:
-    """Return the keys and values of an object's ordered entries, or of a collection's last `limit`."""
-    if isinstance(value, (list, tuple, deque)):
-        last = zip(range(len(value) - 1, -1, -1), reversed(value))
-        return list(islice(last, limit))[::-1]
-    if isinstance(value, dict):
-        return list(islice(reversed(value.items()), limit))[::-1]
-    return [] if isinstance(value, set) else list(dict(_entries(value)).items())
+def children(value: Any) -> list[tuple[Any, Any]]:
+    """Return the keys and values of an object's entries. A set's items have no keys."""
+    if type(value) in SCALARS or isinstance(value, set):
+        return []
+    entries = entries_of(value)
+    return list(entries.items() if isinstance(entries, dict) else enumerate(entries))
+
+
+def is_mutable(value: Any) -> bool:
+    """Return whether a value has entries that `assign` can change."""
+    if type(value) in SCALARS or isinstance(value, tuple):
+        return False
+    return isinstance(value, (dict, list, set, deque)) or _holds_data(value.__class__)
 
 
 def is_small(value: Any) -> bool:
@@ -67,7 +73,7 @@ def is_small(value: Any) -> bool:
         if isinstance(item, (dict, list, tuple, deque, set)) and len(item) > _SMALL_ENTRIES:
             return False
         if type(item) not in SCALARS:
-            entries = _entries(item)
+            entries = entries_of(item)
             pending += entries.values() if isinstance(entries, dict) else entries
         if len(pending) > _SMALL_ENTRIES:
             return False
@@ -84,24 +90,47 @@ class Snapshot:
         pending = [value]
         while pending:
             if id(item := pending.pop()) not in self._before:
-                entries = self._before[id(item)] = _entries(item)
+                entries = self._before[id(item)] = entries_of(item)
                 self._objects.append(item)
                 values = entries.values() if isinstance(entries, dict) else entries
                 if not SCALARS.issuperset(map(type, values)):
                     pending += [child for child in values if type(child) not in SCALARS]
 
-    def __contains__(self, value: object) -> bool:
-        return id(value) in self._before
+    def ids(self) -> Set[int]:
+        """Return the IDs of the objects."""
+        return self._before.keys()
 
-    def changes(self, later: Snapshot | None = None) -> Iterator[Change]:
-        """Yield the path, old value and new value of each entry that has changed by now, or by `later`."""
+    def objects(self) -> Iterator[tuple[Path, Any, Any]]:
+        """Yield each object with a path that it had, and with the entries that it had."""
+        return self._walk(self._root)
+
+    def edited_in(self, value: Any) -> list[Any]:
+        """Return the objects that a value consisted of and whose entries have changed."""
+        return [
+            item for _, item, entries in self._walk(value) if not _is_identical(entries, entries_of(item))
+        ]
+
+    def _walk(self, start: Any) -> Iterator[tuple[Path, Any, Any]]:
+        pending: list[tuple[Path, Any]] = [((), start)]
+        visited = set()
+        for path, item in pending:
+            if id(item) in self._before and id(item) not in visited:
+                visited.add(id(item))
+                yield path, item, (entries := self._before[id(item)])
+                pending += [((*path, key), it) for key, it in children(entries) if type(it) not in SCALARS]
+
+    def changes(self, later: Snapshot | None = None, *, with_order: bool = False) -> Iterator[Change]:
+        """Yield the path, old value and new value of each entry that has changed by now, or by `later`.
+
+        With `with_order`, a dictionary whose keys have changed places is both the old and the new value.
+        """
 
         def entries(item: Any) -> Any:
-            return later._before.get(id(item), ()) if later else _entries(item)
+            return later._before.get(id(item), ()) if later else entries_of(item)
 
         if all(map(_is_identical, self._before.values(), map(entries, self._objects))):
             return
-        pending: list[tuple[tuple[Any, ...], Any]] = [((), self._root)]
+        pending: list[tuple[Path, Any]] = [((), self._root)]
         unvisited = dict(self._before)
         while pending:
             path, item = pending.pop()
@@ -110,6 +139,8 @@ class Snapshot:
             before, after = unvisited.pop(id(item)), entries(item)
             if isinstance(after, list):
                 before, after = dict(enumerate(before)), dict(enumerate(after))
+            elif with_order and isinstance(item, dict) and _is_reordered(before, after):
+                yield path, item, item
             for key in {**after, **before}:
                 old, new = before.get(key, ABSENT), after.get(key, ABSENT)
                 if type(old) in SCALARS and not _differs(old, new):
@@ -118,6 +149,11 @@ class Snapshot:
                     pending.append(((*path, key), new))
                 else:
                     yield (*path, key), old, new
+
+
+def _is_reordered(before: dict[Any, Any], after: Any) -> bool:
+    keys = list(after)
+    return keys != list(before) and keys != [key for key in {**before, **after} if key in after]
 
 
 def _is_identical(before: Any, after: Any) -> bool:
@@ -133,7 +169,7 @@ def fingerprint(value: Any) -> str:
     return digest(ascii(value))[:4] if type(value) in SCALARS else "object"
 
 
-def lookup(target: Any, path: tuple[Any, ...]) -> Any:
+def lookup(target: Any, path: Path) -> Any:
     """Return an entry, or `ABSENT`. Only what a snapshot covers can be reached."""
     for key in path:
         if isinstance(target, dict):
@@ -143,13 +179,13 @@ def lookup(target: Any, path: tuple[Any, ...]) -> Any:
         elif isinstance(target, (list, tuple, deque)):
             target = target[key] if key < len(target) else ABSENT
         elif _holds_data(target.__class__) and not key.startswith("_"):
-            target = dict(_entries(target)).get(key, ABSENT)
+            target = dict(entries_of(target)).get(key, ABSENT)
         else:
             raise LookupError(f"there is no entry {key!r}")
     return target
 
 
-def assign(target: Any, path: tuple[Any, ...], value: Any = ABSENT, *, exact: bool = False) -> None:
+def assign(target: Any, path: Path, value: Any = ABSENT, *, exact: bool = False) -> None:
     """Set or remove an entry. An equal entry keeps its identity, unless `exact` is set."""
     target, key = lookup(target, path[:-1]), path[-1]
     if isinstance(target, set):

@@ -7,7 +7,7 @@ import os
 import sys
 import threading
 from collections.abc import Callable
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from typing import Any, Optional
 
 from .._dual import BLOCKING, Async, call_user
@@ -25,6 +25,7 @@ from ..errors import (
     print_traceback,
 )
 from .attribute_records import SKIPPED, split_record
+from .attribute_steps import record_cancelled, record_failed
 from .carried_calls import CALL_MEMO
 from .mutations import Mutations
 from .policy import Duration, prepare, seconds, span
@@ -37,8 +38,6 @@ Encoder = Optional[Callable[[Any], Any]]
 _BEGUN = ("RUNNING", *FINISHED)
 # A nested step's failure is recorded, so another attempt would only replay it.
 _PERMANENT = (PermanentError, UsageError, StepFailed)
-# Journals hold this label.
-_EDITS = "prism.attributes"
 _background: set[object] = set()
 
 
@@ -118,35 +117,29 @@ async def run_step(
         local.mutations = SharedMutations(scope, request["name"], arguments)
     call = Call("step", [request["name"]], local.run, suspends="backoff" in request, local=local)
     call.passive = not local.writes and "timeout" not in request
+    if edits := scope.session.attribute_edits:
+        edits.arguments[request["name"]] = local.mutations.arguments
     try:
         step = {**await perform(scope, call), "name": request["name"]}
         result = local.mutations.restore(result_of(step))
-        if (record := split_record(step)[1]) and (edits := scope.session.attribute_edits):
+        if edits and (record := split_record(step)[1]):
             if SKIPPED in step:
                 edits.note_skipped(record)
             edits.restore(step["name"], record, is_nested=bool(scope.attempt), is_skippable=bool(scope.memo))
             if CALL_MEMO.get() or edits.has_graph:
                 edits.note_carried(record)
-        return result
-    except StepFailed as error:
-        if not isinstance(error, StepCancelled):
-            await _record_edits(scope, request["name"])
+    except BaseException as error:
+        local.mutations.close()
+        if isinstance(error, StepCancelled) or is_task_cancellation(error):
+            record_cancelled(scope, request["name"], has_run=local.has_run)
+        elif isinstance(error, StepFailed):
+            await record_failed(scope, request["name"])
         raise
     finally:
-        local.mutations.close()
-
-
-async def _record_edits(scope: Scope, failed: str) -> None:
-    """A failure has no result to carry changes to an actor's attributes, so they take a step of their own."""
-    from .pins import BOOKKEEPING
-
-    edits = scope.session.attribute_edits
-    if not edits or scope.attempt or scope.memo or failed.startswith(f"{scope.prefix}{_EDITS}:"):
-        return
-    is_new = edits.has_unrecorded() and failed not in scope.session.history.sequences
-    if is_new or scope.recorded_at(_EDITS, failed, None) is not None:
-        request = {**scope.request(_EDITS, failed, ordered=True), **BOOKKEEPING}
-        await run_step(scope, request, lambda: None, lambda _: False)
+        if edits:
+            edits.arguments.pop(request["name"], None)
+    local.mutations.close()
+    return result
 
 
 class _TimedOut(Exception):
@@ -173,6 +166,8 @@ class LocalStep:
         self.outcome: Json | None = None
         # Whether the step's cancellation is queued, which then closes it.
         self.abandoned = False
+        # Whether this process has called the function.
+        self.has_run = False
 
     async def run(self) -> Json:
         """Return the finished step."""
@@ -234,13 +229,9 @@ class LocalStep:
     async def _result(self, attempt: Attempt) -> Any:
         """Return the function's result together with its changes."""
         self.mutations.watch()
-        if edits := self._session.attribute_edits:
-            edits.begin(self.mutations)
-        try:
+        self.has_run, edits = True, self._session.attribute_edits
+        with edits.watching(self.mutations) if edits else nullcontext():
             value = await self._call()
-        finally:
-            if edits:
-                edits.end(self.mutations)
         result = self.mutations.attach(_recordable(value, self._encode))
         return edits.attach(attempt.name, result) if edits else result
 

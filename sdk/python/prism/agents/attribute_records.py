@@ -1,14 +1,42 @@
-"""Wraps a step's result together with the changes to an actor's attributes, and unwraps it."""
+"""The form in which a step's result carries edits to an actor's attributes.
+
+Each edit has a `path`, which starts with an attribute's name, and one of these kinds:
+
+    step: A step has replaced `old` with `value`, which is empty for a removal. A replay repeats that.
+    turn: The turn's own code has replaced `old` while a step ran. A replay checks that it did so again.
+    unknown: The same for code that bypassed the actor. A `checksum` gives the new contents.
+    hold: Gives an existing object the `token` that the `links` of later values refer to.
+    contents: The `value` of an object that a step has reordered, or edited and taken from its place.
+    lost: A change that cannot be recorded, with its `cause`. It `is_certain` if a step made it.
+"""
 
 from __future__ import annotations
 
 from typing import Any
 
+from .._changes import dump, load
 from .._json import digest
 
+Edit = dict[str, Any]
 _KEY = "$prism.attributes"
 # A kept outcome has this field if an operator skipped its turn, which then could not note its undone changes.
 SKIPPED = "turn_skipped"
+UNRECORDABLE = "a step's change to it cannot be recorded"
+
+
+def lost_edit(attribute: str, cause: str, *, is_certain: bool) -> Edit:
+    """Return an edit that fails a replay."""
+    return {"kind": "lost", "path": dump((attribute,)), "cause": cause, "is_certain": is_certain}
+
+
+def attribute_of(edit: Edit) -> str:
+    """Return the name of the attribute that an edit concerns."""
+    return str(load(edit["path"])[0])
+
+
+def checksum(stored: list[Any]) -> str:
+    """Summarize an edit's value."""
+    return digest(stored)[:8]
 
 
 def with_record(step: str, result: Any, record: dict[str, Any]) -> Any:

@@ -9,6 +9,7 @@ from typing import Any, ClassVar, NamedTuple, get_origin
 from .._hints import bound_hints
 from .saved_values import Edit, SavedValue, copy_of, encode
 from .session import Json
+from .snapshots import Snapshot
 from .state_changes import apply_changes, assign, changes_between
 
 
@@ -72,6 +73,10 @@ class Attributes:
         for name, loaded in self._loaded.items():
             self._rebuild(name, loaded.unchanged_items(self._values.get(name)))
         self._reset()
+
+    def snapshots(self, name: str) -> list[Snapshot]:
+        """Return the snapshots of an attribute from the start of the turn, if it is saved."""
+        return self._loaded[name].snapshots() if name in self._loaded else []
 
     def _public(self) -> list[str]:
         return [name for name in self._values if name[0] != "_"]

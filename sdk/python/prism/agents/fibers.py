@@ -50,7 +50,7 @@ class Fiber(Generic[T]):
         current().check_can_save("a stash")
         scope = self._scope
         if scope.session.attribute_edits:
-            scope.session.attribute_edits.check_stash(scope.prefix)
+            scope.session.attribute_edits.check_stash(scope.prefix, scope.session.warnings)
         try:
             text = dumps(store(self._hint, state))
         except TypeError as error:

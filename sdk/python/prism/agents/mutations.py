@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+from collections.abc import Set
 from typing import Any
 
 from .._changes import ABSENT, SCALARS, Change, Snapshot, assign, dump, fingerprint, load, lookup
@@ -29,20 +30,20 @@ class Mutations:
     _FIELD = "edits"
 
     def __init__(self, session: Session, step: str, arguments: Json) -> None:
-        self._session, self._step = session, step
-        self._arguments = {name: value for name, value in arguments.items() if type(value) not in SCALARS}
+        self._session, self.step = session, step
+        self.arguments = {name: value for name, value in arguments.items() if type(value) not in SCALARS}
         self._snapshot: Snapshot | None = None
         self._executed = False
 
     def watch(self) -> None:
         """Note the state before the first attempt."""
-        if self._arguments and self._session.replays and not self._snapshot:
+        if self.arguments and self._session.replays and not self._snapshot:
             self._interference = Interference()
-            self._snapshot = Snapshot(self._arguments)
+            self._snapshot = Snapshot(self.arguments)
 
-    def covers(self, value: object) -> bool:
-        """Return whether an object is part of the arguments."""
-        return self._snapshot is not None and value in self._snapshot
+    def argument_ids(self) -> Set[int]:
+        """Return the IDs of the objects that are part of the arguments."""
+        return self._snapshot.ids() if self._snapshot else frozenset()
 
     def attach(self, result: Any) -> Any:
         """Return the value to record, which is usually the result itself."""
@@ -52,9 +53,9 @@ class Mutations:
         is_reserved = isinstance(result, dict) and _CHANGES in result
         if not edits and not is_reserved:
             return result
-        whole = {"result": result, _CHANGES: {"step": digest(self._step), self._FIELD: edits}}
+        whole = {"result": result, _CHANGES: {"step": digest(self.step), self._FIELD: edits}}
         if edits and len(dumps(whole)) > VALUE_BYTES_MAX:
-            self._warn(", ".join(self._arguments), "it exceeds 16 MiB")
+            self._warn(", ".join(self.arguments), "it exceeds 16 MiB")
             edits.clear()
         return whole if edits or is_reserved else result
 
@@ -63,6 +64,7 @@ class Mutations:
         if changes and self._interference.is_possible():
             cause = "other tasks or threads were running; if the step made the change, return it instead"
             self._warn(changes[0][0][0], cause)
+            self._report_lost(changes)
             return []
         return self._encode(changes)
 
@@ -81,13 +83,13 @@ class Mutations:
         """Return the step's result. In a replay, also repeat its changes."""
         record = recorded.get(_CHANGES) if isinstance(recorded, dict) else None
         # Older SDKs and operators wrap nothing, so the key alone proves nothing.
-        if not isinstance(record, dict) or record.get("step") != digest(self._step):
+        if not isinstance(record, dict) or record.get("step") != digest(self.step):
             return recorded
-        if self._arguments and not self._executed:
+        if self.arguments and not self._executed:
             try:
                 self._replay(record)
             except Exception as error:
-                self._warn(", ".join(self._arguments), describe(error))
+                self._warn(", ".join(self.arguments), describe(error))
         return recorded["result"]
 
     def _replay(self, record: Json) -> None:
@@ -102,23 +104,29 @@ class Mutations:
                 self._warn(path[0], "Prism masked a secret in it")
                 if not isinstance(path[-1], int):
                     continue
-            if (found := fingerprint(lookup(self._arguments, path))) != old:
+            if (found := fingerprint(lookup(self.arguments, path))) != old:
                 self._warn(path[0], "its contents differ from those that the step saw")
                 # Code outside steps may have repeated this change, which leaves the others valid.
                 if found == "object" or found != fingerprint(value[0] if value else ABSENT):
                     return
             checked.append((path, value))
         for path, value in checked:
-            assign(self._arguments, path, *value)
+            assign(self.arguments, path, *value)
 
     def close(self) -> None:
         """Warn about the changes of a step without a result."""
-        if self._snapshot and not self._executed and (change := next(self._snapshot.changes(), None)):
-            self._warn(change[0][0], "the step did not complete")
+        if self._snapshot and not self._executed and (changes := list(self._snapshot.changes())):
+            self._warn(changes[0][0][0], "the step did not complete")
+            self._report_lost(changes)
+
+    def _report_lost(self, changes: list[Change]) -> None:
+        """An argument may be part of an actor's state, which must not be saved without the change."""
+        if edits := self._session.attribute_edits:
+            edits.note_lost({id(lookup(self.arguments, path[:-1])) for path, _, _ in changes}, self.step)
 
     def _warn(self, name: str, cause: str) -> None:
-        key = self._step.rpartition("/")[2].partition(":")[0], name, cause
+        key = self.step.rpartition("/")[2].partition(":")[0], name, cause
         if key not in self._session.warnings:
             self._session.warnings.add(key)
-            message = f"a replay may lose a change to `{name}` in step {self._step}: {cause}"
+            message = f"a replay may lose a change to `{name}` in step {self.step}: {cause}"
             print(f"prism: {message}", file=sys.stderr)

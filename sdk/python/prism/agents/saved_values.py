@@ -79,6 +79,10 @@ class SavedValue:
             self._items, self._list, self._whole = [], None, Snapshot([value])
         return value
 
+    def snapshots(self) -> list[Snapshot]:
+        """Return the snapshots of the loaded value: one for each block of a list, or else one in all."""
+        return list(self._list.blocks) if self._list else [self._whole] if self._whole else []
+
     def is_unchanged(self, value: Any) -> bool:
         """Return whether a value other than a list needs no encoding."""
         return self.is_verified and self._whole is not None and self._whole.matches([value])

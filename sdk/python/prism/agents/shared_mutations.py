@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import os
 import threading
+from collections.abc import Set
 from typing import Any
 from weakref import WeakValueDictionary
 
@@ -41,23 +42,23 @@ class SharedMutations(Mutations):
         super().__init__(scope.session, step, arguments)
         self._nested = scope.attempt is not None
         self._carried: list[str] = []
-        key = scope.session, threading.get_ident(), *map(id, self._arguments.values())
-        self._group = _groups.setdefault(key, _Group(self._arguments))
+        key = scope.session, threading.get_ident(), *map(id, self.arguments.values())
+        self._group = _groups.setdefault(key, _Group(self.arguments))
 
     def watch(self) -> None:
-        if self._arguments and self._session.replays:
+        if self.arguments and self._session.replays:
             if not self._group.running:
                 self._group.snapshot = Snapshot(self._group.arguments)
-            self._group.running.add(self._step)
+            self._group.running.add(self.step)
 
-    def covers(self, value: object) -> bool:
-        return value in self._group.snapshot
+    def argument_ids(self) -> Set[int]:
+        return self._group.snapshot.ids()
 
     def _edits(self) -> list[Any]:
         group = self._group
-        if self._step not in group.running:
+        if self.step not in group.running:
             return []
-        group.running.remove(self._step)
+        group.running.remove(self.step)
         # Comparing two snapshots leaves no gap in which another thread's change could be missed.
         before, group.snapshot = group.snapshot, Snapshot(group.arguments)
         if edits := self._encode(list(before.changes(group.snapshot))):
@@ -82,10 +83,10 @@ class SharedMutations(Mutations):
 
     def close(self) -> None:
         group = self._group
-        interrupted = self._step in group.running
-        group.running.discard(self._step)
+        interrupted = self.step in group.running
+        group.running.discard(self.step)
         if not group.running and (
             (interrupted and (group.unconfirmed or any(group.snapshot.changes())))
             or any(key in group.unconfirmed for key in self._carried)
         ):
-            self._warn(", ".join(self._arguments), "the step did not complete")
+            self._warn(", ".join(self.arguments), "the step did not complete")

@@ -9,6 +9,7 @@ from __future__ import annotations
 import functools
 import gc
 from collections import deque
+from collections.abc import Set
 from itertools import chain, compress
 from operator import is_
 from typing import Any
@@ -16,7 +17,7 @@ from typing import Any
 from .._hints import is_record
 
 # A list is compared in blocks of this many items.
-_BLOCK_ITEMS = 128
+BLOCK_ITEMS = 128
 # Below this depth, the walk looks out for cycles.
 _TREE_DEPTH = 8
 _COLLECTIONS = (list, dict, tuple, set, frozenset, deque)
@@ -42,8 +43,9 @@ def _select(values: list[Any], types: set[type], wanted: set[type]) -> list[Any]
 class Snapshot:
     """The state of some values. One that holds an object of an unknown kind never counts as unchanged."""
 
-    def __init__(self, values: list[Any]) -> None:
-        self.size, self._is_complete = len(values), True
+    def __init__(self, values: list[Any], ignored: Set[int] = frozenset()) -> None:
+        """Leave out the contents of the objects with the IDs in `ignored`."""
+        self.size, self._is_complete, self.is_partial = len(values), True, False
         self._containers: list[Any] = []
         self._collections: list[Any] = []
         self._objects: list[Any] = []
@@ -52,6 +54,8 @@ class Snapshot:
             if (depth := depth + 1) > _TREE_DEPTH:
                 level = list({id(it): it for it in level if id(it) not in seen}.values())
                 seen.update(map(id, level))
+            if ignored and not ignored.isdisjoint(map(id, level)):
+                level, self.is_partial = [it for it in level if id(it) not in ignored], True
             level = gc.get_referents(*self._add(level))
             self._referents += level
         self._lengths, self._keys = self._shape()
@@ -75,28 +79,43 @@ class Snapshot:
 
     def matches(self, values: list[Any]) -> bool:
         """Return whether these are the same values, in the same state."""
-        if not self._is_complete or len(values) != self.size:
+        return self._is_complete and self.has_same_pointers(values)
+
+    def is_reusable(self, values: list[Any], ignored: Set[int]) -> bool:
+        """Return whether a new snapshot with these arguments would notice the same changes."""
+        if self.is_partial or (ignored and not ignored.isdisjoint(map(id, self._containers))):
+            return False
+        return self.has_same_pointers(values)
+
+    def has_same_pointers(self, values: list[Any]) -> bool:
+        """Like `matches`, but assume that objects of unknown kinds are unchanged."""
+        if len(values) != self.size:
             return False
         referents = values + gc.get_referents(*self._containers)
         is_same = len(referents) == len(self._referents) and all(map(is_, referents, self._referents))
         return is_same and self._shape() == (self._lengths, self._keys)
 
 
+def holds_any(value: Any, objects: Set[int]) -> bool:
+    """Return whether a value is or contains an object with one of these IDs."""
+    return Snapshot([value], objects).is_partial
+
+
 class ListSnapshot:
     """The state of a list, which can tell how much of its start is unchanged."""
 
     def __init__(self) -> None:
-        self._blocks: list[Snapshot] = []
+        self.blocks: list[Snapshot] = []
 
     def update(self, items: list[Any], kept: int) -> None:
         """Follow a list whose first `kept` items are unchanged."""
-        starts = range(kept - kept % _BLOCK_ITEMS, len(items), _BLOCK_ITEMS)
-        self._blocks[kept // _BLOCK_ITEMS :] = [Snapshot(items[at : at + _BLOCK_ITEMS]) for at in starts]
+        starts = range(kept - kept % BLOCK_ITEMS, len(items), BLOCK_ITEMS)
+        self.blocks[kept // BLOCK_ITEMS :] = [Snapshot(items[at : at + BLOCK_ITEMS]) for at in starts]
 
     def unchanged(self, items: list[Any]) -> int:
         """Return a number of items at the start that have not changed."""
         kept = 0
-        for block in self._blocks:
+        for block in self.blocks:
             if not block.matches(items[kept : kept + block.size]):
                 break
             kept += block.size

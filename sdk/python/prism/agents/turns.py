@@ -104,10 +104,17 @@ class TurnLoop:
             raise LookupError(f"no method {message.subject!r}; use one of: {', '.join(self._methods)}")
         scope, defaults = self._scope, self._scope.step_defaults
         scope.turn, scope.enters_pools = Turn(scope.stash + 1, message), exposed.takes_messages
-        if exposed.takes_messages and scope.session.replays:
-            # A step that keeps failing ends this turn, instead of holding up the next messages.
-            scope.step_defaults = {**defaults, "on_exhausted": "raise"}
-            self._edits = AttributeEdits(self._actor, scope.turn.number, self._undone)
+        if scope.session.replays:
+            if exposed.takes_messages:
+                # A step that keeps failing ends this turn, instead of holding up the next messages.
+                scope.step_defaults = {**defaults, "on_exhausted": "raise"}
+            self._edits = AttributeEdits(
+                self._actor,
+                self._attributes,
+                scope.turn.number,
+                self._undone,
+                is_strict=exposed.takes_messages,
+            )
             scope.session.attribute_edits = self._edits
         try:
             result = await self._invoke(exposed, message)

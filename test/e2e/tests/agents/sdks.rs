@@ -73,5 +73,7 @@ fn an_external_typescript_agent_is_fenced_by_its_successor() {
 #[long]
 #[needs(root, frameworks, typescript, older_frameworks)]
 fn the_adapters_support_older_framework_versions() {
-    run("$repo/test/adapters/versions.sh test /opt/prism-test/older-frameworks");
+    let script = TestEnv::repo("test/adapters/versions.sh");
+    let lines = format!("'{script}' test /opt/prism-test/older-frameworks");
+    on_machine_as(AS_ROOT, "true", &lines);
 }

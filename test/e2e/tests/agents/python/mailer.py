@@ -25,9 +25,9 @@ mail = prism.step(deliver)
 @prism.agent
 def main() -> None:
     while (text := prism.receive().body) != "bye":
-        if VERSION == "patched":
+        if VERSION == "patched" and prism.patched("loud"):
             audit(text)
-            text = text.upper() if prism.patched("loud") else text
+            text = text.upper()
         mail(text)
 
 

@@ -20,6 +20,10 @@ const RINGS: &[&str] = &[
 /// Dependencies allowed within a ring. Only `prism-daemon` and `prism-server` wire components together.
 const SAME_RING_ALLOWED: &[(&str, &[&str])] = &[
     ("prism-agents", &["prism-types"]),
+    (
+        "prism-app",
+        &["prism-types", "prism-spec", "prism-detect", "prism-stack"],
+    ),
     ("prism-diagnostics", &["prism-types"]),
     ("prism-detect", &["prism-dockerfile"]),
     ("prism-dockerfile", &["prism-compose"]),

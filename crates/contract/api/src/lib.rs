@@ -12,6 +12,7 @@ mod wire;
 mod op;
 mod access;
 pub mod agent;
+mod app;
 mod build;
 mod changes;
 mod cluster;
@@ -62,6 +63,7 @@ pub use access::{
     HealthView, ImageImport, ImageLoad, ImageView, RECENT_TROUBLE, RemovedEvents, Role,
     TokenCreate, TokenCreated, TokenView, without_secret,
 };
+pub use app::{AppApplied, AppBody, AppReleaseBody, AppView};
 pub use build::{BuildBody, BuildEvent, BuildEventKind, BuildLog, BuildLogin, BuildView};
 pub use changes::{ChangeNotice, ChangeTopic};
 pub use cluster::{

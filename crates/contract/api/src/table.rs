@@ -11,6 +11,7 @@ mod agent_messages;
 mod agent_program;
 mod agent_types;
 mod agents;
+mod apps;
 mod builds;
 mod cluster;
 mod clusters;
@@ -61,6 +62,7 @@ parts! {
     workload_instances,
     workload_machines,
     stacks,
+    apps,
     schedules,
     agents,
     agent_messages,

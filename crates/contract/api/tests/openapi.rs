@@ -118,6 +118,7 @@ fn only_health_metrics_the_document_logins_and_push_webhooks_are_open() {
                 route.op,
                 Op::OpenApiVersioned
                     | Op::StackPush
+                    | Op::AppPush
                     | Op::LoginOptionsGet
                     | Op::OidcLoginStart
                     | Op::OidcLoginFinish

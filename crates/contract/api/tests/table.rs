@@ -118,6 +118,7 @@ fn routes_have_the_expected_permissions() {
             "OpenApi",
             "OpenApiVersioned",
             "StackPush",
+            "AppPush",
             "LoginOptionsGet",
             "OidcLoginStart",
             "OidcLoginFinish",

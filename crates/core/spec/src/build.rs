@@ -22,3 +22,15 @@ pub struct BuildSpec {
     /// Whether the image replaces running work, so that an overtaken build must not be used.
     pub must_be_latest: bool,
 }
+
+impl BuildSpec {
+    /// Splits an entry of `secrets` into the mount's ID and the secret's name.
+    pub fn secret_mount(text: &str) -> (String, String) {
+        let (id, name) = match text.split_once('=') {
+            // Docker's spelling.
+            Some(("id", name)) => (name, name),
+            pair => pair.unwrap_or((text, text)),
+        };
+        (id.to_owned(), name.to_owned())
+    }
+}

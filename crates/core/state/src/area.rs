@@ -8,6 +8,7 @@ use crate::access::area::Access;
 use crate::access::audit::AuditSubject;
 use crate::agents::area::Agents;
 use crate::allowances::area::Allowances;
+use crate::apps::area::Apps;
 use crate::backups::area::Backups;
 use crate::builds::area::Builds;
 use crate::cluster::area::Cluster;
@@ -35,6 +36,7 @@ pub(crate) const AREAS: &[(&dyn Area, &[Prefix])] = &[
     (&Instances, Instances::PREFIXES),
     (&Workloads, Workloads::PREFIXES),
     (&Stacks, Stacks::PREFIXES),
+    (&Apps, Apps::PREFIXES),
     (&BuiltImages, BuiltImages::PREFIXES),
     (&Templates, Templates::PREFIXES),
     (&Builds, Builds::PREFIXES),

@@ -27,6 +27,8 @@ area_enum! {
         Workload(WorkloadRecordChange),
         /// Stacks.
         Stack(StackChange),
+        /// Apps.
+        App(crate::AppChange),
         /// The usage ledger.
         Ledger(crate::LedgerChange),
         /// Allowances.
@@ -193,5 +195,10 @@ pub enum Reply {
     OperationCreated {
         /// Operation ID.
         id: Id,
+    },
+    /// The app has the requested settings.
+    AppApplied {
+        /// The workloads that the request created, changed or began to delete.
+        changed: Vec<WorkloadId>,
     },
 }

@@ -20,6 +20,8 @@ area_enum! {
         Workload(WorkloadCommand),
         /// Stacks.
         Stack(StackCommand),
+        /// Apps.
+        App(crate::AppCommand),
         /// The usage ledger.
         Ledger(crate::LedgerCommand),
         /// Allowances.

@@ -7,6 +7,7 @@
 mod access;
 mod agents;
 mod allowances;
+mod apps;
 mod area;
 mod backups;
 mod builds;
@@ -68,6 +69,9 @@ pub use allowances::{
     AllowanceChange, AllowanceCheck, AllowanceCommand, AllowanceHolder, AllowanceLimits,
     AllowanceRecord, GpuUse, usage_hours,
 };
+pub use apps::change::AppChange;
+pub use apps::command::{AppCommand, AppRequest};
+pub use apps::record::AppRecord;
 pub use backups::{
     BackupAttempt, BackupChange, BackupCommand, BackupKey, BackupPolicy, BackupRecord,
     BackupRetention, BackupScope, BackupStatus, BackupTiming, CATALOG_BATCH_MAX, DataSubject,

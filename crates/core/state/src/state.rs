@@ -23,6 +23,7 @@ pub struct State {
     pub(crate) revisions: BTreeMap<crate::workloads::record::RevisionKey, crate::RevisionRecord>,
     pub(crate) stacks: BTreeMap<(Name, Name), crate::StackRecord>,
     pub(crate) removed_stacks: BTreeMap<(Name, Name), crate::StackRecord>,
+    pub(crate) apps: BTreeMap<(Name, Name), crate::AppRecord>,
     pub(crate) kept_mounts: BTreeMap<(Name, Name), crate::KeptMountsRecord>,
     pub(crate) schedules: BTreeMap<ScheduleId, crate::ScheduleRecord>,
     pub(crate) scheduled_specs: BTreeMap<ScheduleId, Arc<prism_spec::JobSpec>>,

@@ -59,6 +59,8 @@ crate::named_enum! {
         BackupOverdue = "backup_overdue",
         /// A backup repository cannot be listed or pruned.
         BackupRepository = "backup_repository",
+        /// A push to an app's Git repository was not deployed.
+        AppDeploy = "app_deploy",
     }
 }
 

@@ -6,7 +6,7 @@ use std::sync::MutexGuard;
 
 use prism_agents::{AgentChange, Record, RecordKey};
 use prism_state::{
-    AccessChange, AgentStateChange, Change, ClusterChange, InstanceChange, JobChange,
+    AccessChange, AgentStateChange, AppChange, Change, ClusterChange, InstanceChange, JobChange,
     ScheduleRecordChange, StackChange, State, Visibility, WorkloadRecordChange,
 };
 use prism_types::{JobId, Name, Noun};
@@ -88,6 +88,8 @@ fn subject<'a>(state: &'a State, change: &'a Change) -> Option<(Noun, Option<&'a
             (Noun::Workloads, Some(&record.namespace))
         }
         Change::Workload(WorkloadRecordChange::Removed(_)) => (Noun::Workloads, None),
+        Change::App(AppChange::Put(record)) => (Noun::Workloads, Some(&record.namespace)),
+        Change::App(AppChange::Removed(namespace, _)) => (Noun::Workloads, Some(namespace)),
         Change::Stack(StackChange::Put(record)) => (Noun::Workloads, Some(&record.namespace)),
         Change::Stack(StackChange::Removed(namespace, _)) => (Noun::Workloads, Some(namespace)),
         Change::Schedule(ScheduleRecordChange::Put(record)) => {

@@ -7,6 +7,7 @@ pub use crate::api_data::images::load_error;
 pub use crate::api_instances::snapshot_settings::inherit;
 pub use crate::api_instances::stacks::push::delivery::{is_authentic, reason_to_ignore};
 pub use crate::api_instances::stacks::push::queue::{PushOrigin, PushQueue};
+pub use crate::api_instances::stacks::push::target::GitTarget;
 pub use crate::api_instances::stacks::request::StackKey;
 pub use crate::api_instances::stacks::trees::TreeContents;
 pub use crate::api_instances::stacks::view::summarize;

@@ -20,7 +20,11 @@ async fn a_server_without_tokens_rejects_requests_with_a_setup_hint() {
             .send(Request::new(route.method.as_str(), &target(route.path)))
             .await;
         match route.access {
-            Access::Open if route.op == prism_api::Op::StackPush => drop(response.error(401)),
+            Access::Open
+                if matches!(route.op, prism_api::Op::StackPush | prism_api::Op::AppPush) =>
+            {
+                drop(response.error(401))
+            }
             Access::Open if route.is_mutating() => drop(response.error(400)),
             Access::Open => assert!(response.status < 300, "{}", route.path),
             Access::Token(_) => {

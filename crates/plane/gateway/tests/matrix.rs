@@ -192,7 +192,7 @@ fn request(route: &Route, subject: &str) -> Request {
 /// Whether the route's objects have no ID, so that a name refers to the caller's own namespace. The
 /// tests of each feature cover cross-namespace access to them.
 fn is_named_per_namespace(route: &Route) -> bool {
-    let by_path = ["/templates/", "/stacks/", "/built-images/"];
+    let by_path = ["/templates/", "/stacks/", "/apps/", "/built-images/"];
     by_path.iter().any(|part| route.path.contains(part))
         || matches!(
             route.resource_type,
@@ -291,7 +291,7 @@ async fn openapi_documents_the_required_role_of_every_route() {
             let anonymous = w.server.send(request(route, "nothing-here")).await;
             assert_eq!(
                 anonymous.status == 401,
-                needed.is_some() || route.op == Op::StackPush,
+                needed.is_some() || matches!(route.op, Op::StackPush | Op::AppPush),
                 "{method} {path}"
             );
             for (rank, role) in Role::ALL.iter().enumerate() {

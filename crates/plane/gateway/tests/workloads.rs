@@ -1,6 +1,7 @@
 //! Tests the workload routes with a fake node.
 
 mod allowances;
+pub mod apps;
 mod data_impact;
 mod instances;
 mod revisions;

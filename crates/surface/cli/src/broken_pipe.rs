@@ -72,6 +72,7 @@ pub fn has_outcome(command: &Command) -> bool {
         | Command::Workload(_)
         | Command::Build(_)
         | Command::Deploy(_)
+        | Command::Env(_)
         | Command::Stack(_) => command.about().mutates,
         _ => false,
     }

@@ -80,6 +80,12 @@ pub enum Command {
     Run(Box<verb::run::RunArgs>),
     /// Build and run a directory, and print its URL
     Deploy(Box<verb::deploy::DeployArgs>),
+    /// List and change an app's environment variables, without a build
+    #[command(subcommand)]
+    Env(verb::deploy::env::EnvCommand),
+    /// List the apps that `deploy` has created, and show their settings
+    #[command(subcommand)]
+    App(verb::app::AppCommand),
     /// Create or update the work that a file defines
     Apply(work::apply::WorkApplyArgs),
     /// List work of every kind
@@ -206,6 +212,8 @@ impl Command {
             Self::Sandbox(c) => ("sandbox", true, c.about()),
             Self::Workload(c) => ("workload", true, c.about()),
             Self::Deploy(_) => ("workload", true, (None, true)),
+            Self::Env(c) => ("app", true, (None, c.changes())),
+            Self::App(_) => ("app", true, (None, false)),
             Self::Build(args) => ("build", true, (None, args.changes())),
             Self::Stack(args) => ("stack", true, (None, args.changes())),
             Self::Agent(c) => ("agent", true, (None, c.changes())),
@@ -393,6 +401,9 @@ mod tests {
         "build api -f x -t a --target b --build-arg K=V --secret c",
         "build ls --watch",
         "deploy shop --name a --image host",
+        "deploy --git a.git --with postgres --volume /data --route a --route b",
+        "env set shop A=1 --env-file prod.env",
+        "app get shop --settings",
         "apply -f web.yaml --detach",
         "ls workloads agent --watch",
         "logs stack/shop/web -f --tail 5 --since 1h",

@@ -10,10 +10,11 @@ use crate::output::{columns, text};
 const WIDTH_MAX: usize = 110;
 
 /// The headings with their commands. The reference finds these lists by the word "commands".
-fn groups() -> [(&'static str, Vec<&'static str>); 7] {
+fn groups() -> [(&'static str, Vec<&'static str>); 8] {
     let words = |text: &'static str| Vec::from_iter(text.split(' '));
     [
         ("Start commands", words("run deploy apply example")),
+        ("App commands", words("env app")),
         (
             "Common commands for all work",
             words("ls logs wait exec cp forward ssh explain"),

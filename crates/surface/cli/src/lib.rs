@@ -456,6 +456,8 @@ async fn run_subcommand(command: Command, server: &Server, out: &CliOutput) -> C
         Command::Workload(command) => verb::workload::run(command, server, out).await,
         Command::Build(args) => Box::pin(verb::build::run(*args, server, out)).await,
         Command::Deploy(args) => Box::pin(verb::deploy::run(&args, server, out)).await,
+        Command::Env(command) => Box::pin(verb::deploy::env::run(command, server, out)).await,
+        Command::App(command) => verb::app::run(command, server, out).await,
         Command::Stack(args) => verb::stack::run(*args, Some(server), out).await,
         Command::Agent(command) => Box::pin(verb::agent::run(command, server, out)).await,
         Command::Key(command) => verb::key::run(command, server, out).await,

@@ -53,6 +53,24 @@ fn a_redeploy_keeps_its_url_and_a_failed_one_keeps_serving() {
 }
 
 #[test]
+fn settings_change_without_a_build_and_outlast_a_rollback() {
+    run(AS_ROOT, "settings");
+}
+
+#[test]
+#[needs(root, postgres, redis)]
+fn added_servers_keep_their_data_and_passwords() {
+    run(AS_ROOT, "addons");
+}
+
+#[test]
+#[long]
+#[needs(root)]
+fn an_ordinary_account_changes_settings() {
+    run(AS_USER, "settings");
+}
+
+#[test]
 #[long]
 #[needs(root)]
 fn an_ordinary_account_reuses_cached_steps() {

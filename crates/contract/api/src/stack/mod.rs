@@ -95,7 +95,7 @@ wire! {
         pub restart: bool,
     }
 
-    /// The repository that a stack is deployed from.
+    /// The repository that a stack or app is deployed from.
     pub struct GitSourceView {
         /// URL without credentials.
         pub url: String,

@@ -27,6 +27,7 @@ pub(super) fn network_fields() -> Value {
         "allow_namespaces": strings(),
         "depends_on": {"type": "array", "items": short_or_long(&["workload"], dependency)},
         "colocate": name(),
+        "reserve": object(&["memory"], json!({"memory": string_or_number()})),
         "pools": strings(), "cluster": name(), "export_secrets": boolean(),
     })
 }

@@ -51,6 +51,9 @@ wire! {
         pub image: Option<String>,
         /// The image that the revision runs, as `NAME@sha256:HEX`.
         pub pinned_image: Option<String>,
+        /// The Git commit of an app's image, followed by `-dirty` if files differed from it.
+        #[serde(default)]
+        pub commit: Option<String>,
         /// Differences from the previous retained revision. Viewers get only the field names.
         pub changes: Vec<FieldChangeView>,
         /// A body for `PUT` with this revision's instance settings and the workload's current

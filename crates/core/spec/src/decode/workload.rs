@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use prism_types::{MilliCpu, Name, STDERR_VARIABLE};
+use prism_types::{Bytes, MilliCpu, Name, STDERR_VARIABLE};
 
 use super::{common, exposure, files, health, kind, options, policy, project, service, vm};
 use crate::cursor::Cursor;
@@ -22,6 +22,7 @@ const FIELDS: &[&str] = &[
     "kind",
     "replicas",
     "resources",
+    "reserve",
     "env",
     "labels",
     "secrets",
@@ -110,6 +111,9 @@ pub(super) fn instance(
     if top.get("vcpus").is_none() && top.get("resources").is_none_or(|c| c.get("cpu").is_none()) {
         requests.cpu = MilliCpu(0);
     }
+    if let Some(table) = top.get("reserve") {
+        requests.memory = reserved_memory(&table, &kind, resources.memory)?;
+    }
     Ok(InstanceSpec {
         name: Some(name.clone()),
         namespace: common::namespace(top)?,
@@ -134,6 +138,21 @@ pub(super) fn instance(
         resolved: ResolvedInputs::default(),
         kind,
     })
+}
+
+fn reserved_memory(table: &Cursor<'_>, kind: &KindSpec, limit: Bytes) -> Result<Bytes, SpecError> {
+    table.check_fields("a table with memory", &["memory"])?;
+    let c = table.require("memory")?;
+    let memory: Bytes = c.parse("a size such as 32Mi")?;
+    if kind.is_guest() || matches!(kind, KindSpec::Vm(_)) {
+        return Err(c.error("a VM or microVM reserves all of its memory; remove `reserve`"));
+    }
+    if memory < Bytes::mib(1) || memory > limit {
+        return Err(c.error(format!(
+            "expected 1Mi to {limit}, which is `resources.memory`"
+        )));
+    }
+    Ok(memory)
 }
 
 /// The client puts these into a tree, which records only whether a file is executable.

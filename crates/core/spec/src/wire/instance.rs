@@ -1,6 +1,6 @@
 //! Serializes a workload spec and its instance spec back into an API request body.
 
-use prism_types::Millis;
+use prism_types::{Bytes, Millis};
 use serde_json::{Map, Value, json};
 
 use super::{non_default, service};
@@ -98,10 +98,34 @@ pub(crate) fn fields(spec: &InstanceSpec) -> Map<String, Value> {
         "trees": non_default(&spec.project.trees),
     })));
     super::attachments(&spec.attached, &spec.attached.paths, &mut body);
+    if spec.service.stack.is_none() {
+        add_app_defaults(spec, &mut body);
+    }
     super::offload(&spec.attached, &mut body);
     body.extend(service::service_fields(&spec.service));
     body.extend(service::option_fields(&spec.options));
     body
+}
+
+/// Writes a small reservation and volumes without a size limit so that they can be applied again.
+fn add_app_defaults(spec: &InstanceSpec, body: &mut Map<String, Value>) {
+    if spec.requests.memory < spec.resources.memory {
+        body.insert(
+            "reserve".to_owned(),
+            json!({"memory": spec.requests.memory}),
+        );
+    }
+    let volumes = body.get_mut("volumes").and_then(Value::as_array_mut);
+    for volume in volumes
+        .into_iter()
+        .flatten()
+        .filter_map(Value::as_object_mut)
+    {
+        // Without `size`, the entry mounts the existing volume.
+        if volume.get("size") == Some(&json!(Bytes(0))) {
+            volume.retain(|key, _| key != "size" && key != "keep");
+        }
+    }
 }
 
 pub(crate) fn update(policy: &UpdatePolicy) -> Value {

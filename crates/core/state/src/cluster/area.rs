@@ -110,6 +110,7 @@ impl Area for Cluster {
                         | Reply::WorkloadApplied { .. }
                         | Reply::ScheduleApplied { .. }
                         | Reply::StackApplied { .. }
+                        | Reply::AppApplied { .. }
                         | Reply::Agent(_)
                 )
         };

@@ -11,7 +11,7 @@ const POOL_RETRY_WINDOW: Millis = Millis(15 * 60_000);
 impl State {
     /// The current problems of pools, secrets, webhooks, stacks, backups and volume removals.
     pub fn derive_conditions(&self, now: TimeMs) -> Vec<Condition> {
-        use ConditionKind::{StackDeploy, VaultSecret, VolumeRemoval, Webhook};
+        use ConditionKind::{AppDeploy, StackDeploy, VaultSecret, VolumeRemoval, Webhook};
         let mut found = Vec::from_iter(
             self.pools()
                 .filter_map(|pool| self.pool_condition(pool, now)),
@@ -30,6 +30,14 @@ impl State {
         for stack in self.stacks() {
             let error = stack.last_error.as_deref();
             add(StackDeploy, &stack.namespace, stack.name.as_str(), error);
+        }
+        for app in self.apps() {
+            add(
+                AppDeploy,
+                &app.namespace,
+                app.name.as_str(),
+                app.last_error.as_deref(),
+            );
         }
         for workload in self.workloads() {
             let error = workload.removal_error.as_deref();

@@ -85,7 +85,8 @@ pub fn data_impact(state: &State, action: &DataAction<'_>) -> Vec<DataImpact> {
         DataAction::Replace(spec) => update::change(state, spec, true),
         DataAction::ApplyStack(spec, changes) => stack::apply(state, spec, changes),
         DataAction::RemoveWorkload { id, volumes } => {
-            removal::workloads(state, state.workload(id).as_slice(), None, volumes)
+            let members = state.workload(id).map(|it| state.deleted_with(it));
+            removal::workloads(state, &members.unwrap_or_default(), None, volumes)
         }
         DataAction::RemoveStack { stack, volumes } => stack::remove(state, stack, volumes),
         DataAction::DrainNode(id, snapshots) => node::drain(state, id, snapshots),

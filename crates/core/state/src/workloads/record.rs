@@ -141,7 +141,11 @@ impl State {
         self.require_format(DataFormat::Volumes, features)
     }
 
-    fn require_format(&self, oldest: DataFormat, features: &str) -> Result<(), Rejection> {
+    pub(crate) fn require_format(
+        &self,
+        oldest: DataFormat,
+        features: &str,
+    ) -> Result<(), Rejection> {
         if self.data_format() >= oldest {
             return Ok(());
         }

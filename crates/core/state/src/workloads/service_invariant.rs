@@ -1,4 +1,4 @@
-//! Invariants of addresses, published ports and stacks.
+//! Invariants of addresses, published ports, apps and stacks.
 
 use crate::State;
 
@@ -24,6 +24,13 @@ impl State {
                     "{}: a published port is not allocated",
                     workload.id
                 ));
+            }
+        }
+        for app in self.apps() {
+            let members = self.app_workloads(app);
+            if members.len() != app.workloads.len() || members.iter().all(|it| it.name != app.name)
+            {
+                return Err(format!("app {} lacks one of its workloads", app.name));
             }
         }
         for stack in self.stacks() {

@@ -1,6 +1,7 @@
-//! Sandboxes, workloads, stacks and agents, and the logs of all work.
+//! Sandboxes, workloads, apps, stacks and agents, and the logs of all work.
 
 pub(crate) mod agents;
+pub(crate) mod apps;
 pub(crate) mod channels;
 pub(crate) mod execs;
 pub(crate) mod files;
@@ -109,8 +110,11 @@ pub(crate) static HANDLERS: &[Handler] = handlers! { |app, request|
     StackBinds => stacks::locate_binds(app, &request),
     StackRedeploy => stacks::redeploy(app, request),
     StackDelete => stacks::delete(app, &request),
-    StackWebhookGet => stacks::webhook(app, &request),
-    StackPush => stacks::receive_push(app, &request),
+    StackWebhookGet | AppWebhookGet => stacks::webhook(app, &request),
+    StackPush | AppPush => stacks::receive_push(app, &request),
+    AppList => apps::list(app, &request),
+    AppGet => apps::get(app, &request),
+    AppApply => apps::apply(app, request),
     TemplateList => templates::list(app, &request),
     TemplateGet => templates::get(app, &request),
     TemplatePut => templates::put(app, &request),

@@ -93,11 +93,11 @@ impl Auditor {
         let before = self.events().await;
         let answer = self.server.send(request).await;
         assert!(answer.status < 300, "{op:?}: {}", answer.text());
-        if op == Op::StackPush {
+        if matches!(op, Op::StackPush | Op::AppPush) {
             // A push is deployed after the response.
-            let known = before.len();
+            let before = &before;
             self.server
-                .wait_until(|_| async move { self.events().await.len() > known })
+                .wait_until(|_| async move { !self.new_events(op, before).await.is_empty() })
                 .await;
         }
         (answer, self.new_events(op, &before).await)
@@ -106,7 +106,9 @@ impl Auditor {
     async fn new_events(&self, op: Op, before: &[Value]) -> Vec<Value> {
         self.checked.borrow_mut().push(op);
         let mut events = self.events().await;
-        events.retain(|event| !before.contains(event));
+        // A deploy from Git starts a build, which has its own event.
+        let is_own = |event: &Value| op == Op::BuildCreate || event["kind"] != "audit.build_create";
+        events.retain(|event| !before.contains(event) && is_own(event));
         events
     }
 

@@ -1,4 +1,4 @@
-//! Audit scenarios for sandboxes, workloads and stacks.
+//! Audit scenarios for sandboxes, workloads, apps and stacks.
 //!
 //! Starting a command or opening a channel is audited. The traffic that follows is not.
 
@@ -7,7 +7,8 @@ use serde_json::json;
 
 use super::auditor::{Auditor, SECRET, id_of};
 use crate::harness::Request;
-use crate::workloads::stacks::commit;
+use crate::workloads::apps::commit_version;
+use crate::workloads::stacks::{commit, push_request};
 
 const EXEC: &str = r#"{"id": "e", "argv": ["cat", "hunter2"], "env": {"PASSWORD": "hunter2"}}"#;
 const CONNECT: &str = r#"{"connect": 80}"#;
@@ -143,12 +144,21 @@ pub async fn stacks() -> Vec<Op> {
     a.check(Op::StackRedeploy, "shop", "").await;
     commit(repository.path(), "environment: [B=hunter2]");
     let hook = a.get("stacks/shop/webhook").await;
-    let [path, secret] = ["path", "secret"].map(|field| hook[field].as_str().unwrap());
-    let push = Request::post(path, r#"{"ref": "refs/heads/main"}"#)
-        .header("x-gitlab-event", "Push Hook")
-        .header("x-gitlab-token", secret);
-    a.check_request(Op::StackPush, push).await;
-    a.assert_not_logged(secret).await;
+    a.check_request(Op::StackPush, push_request(&hook)).await;
+    a.assert_not_logged(hook["secret"].as_str().unwrap()).await;
     a.check(Op::StackDelete, "shop", "").await;
+    a.finish().await
+}
+
+pub async fn apps() -> Vec<Op> {
+    let a = Auditor::start().await;
+    let repository = tempfile::tempdir().unwrap();
+    *a.server.node.data.has_trees.lock().unwrap() = true;
+    commit_version(repository.path(), "1");
+    let body = json!({"git": {"url": repository.path()}, "settings": {"command": "serve", "env": {"A": SECRET}}});
+    a.check(Op::AppApply, "shop", &body.to_string()).await;
+    commit_version(repository.path(), "2");
+    let hook = a.get("apps/shop/webhook").await;
+    a.check_request(Op::AppPush, push_request(&hook)).await;
     a.finish().await
 }

@@ -31,6 +31,7 @@ async fn every_writing_route_is_audited_as_designed() {
         data::storage().boxed_local(),
         data::webhooks().boxed_local(),
         instances::agent_io().boxed_local(),
+        instances::apps().boxed_local(),
         instances::sandbox_io().boxed_local(),
         instances::sandbox_lifecycle().boxed_local(),
         instances::stacks().boxed_local(),

@@ -17,6 +17,8 @@ pub struct FakeData {
     sealing_key: Mutex<Vec<u8>>,
     /// The digest that every tag has in the registry.
     pub digest: Mutex<u8>,
+    /// Whether every tree counts as uploaded.
+    pub has_trees: Mutex<bool>,
     /// The image names that were looked up.
     pub lookups: Mutex<Vec<String>>,
     /// The stored data of agents.
@@ -69,6 +71,7 @@ impl FakeData {
             DataCall::ResolveImage { name, .. } => return self.resolve(&name),
             DataCall::Resolve(name, true) => return Ok(DataAnswer::Image(name)),
             DataCall::Missing(..) => return Ok(DataAnswer::Missing(Vec::new())),
+            DataCall::Hold(..) if *self.has_trees.lock().unwrap() => {}
             DataCall::Hold(..) => return Err(not_found("the tree was not uploaded")),
             DataCall::CreateVolume(key, size) => {
                 self.offer(|offers| _ = offers.managed_volumes.insert(key, size))

@@ -72,6 +72,13 @@ fn spec_cases() -> Vec<RightsCase> {
             "git",
         ));
     }
+    let app = json!({"release": {"image": "app"}, "settings": {"publish": "8080:PORT"}});
+    cases.push((Op::AppApply, app, "publish"));
+    cases.push((
+        Op::AppApply,
+        json!({"git": {"url": "/srv/repository#a", "ref": "b"}}),
+        "git",
+    ));
     cases.push((
         Op::BuildCreate,
         merged(&crate::builds::body(), &network.0),

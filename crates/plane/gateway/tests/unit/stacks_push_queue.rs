@@ -1,14 +1,14 @@
 //! Tests of `stacks::push::queue`.
 
-use prism_gateway::internals::{PushOrigin, PushQueue, StackKey};
+use prism_gateway::internals::{GitTarget, PushOrigin, PushQueue, StackKey};
 
 #[test]
 fn pushes_during_a_redeploy_share_one_more() {
     let queue = PushQueue::default();
-    let key = StackKey {
+    let key = GitTarget::Stack(StackKey {
         namespace: "a".parse().unwrap(),
         name: "b".parse().unwrap(),
-    };
+    });
     let push = || queue.add(&key, PushOrigin::default());
     assert!(push() && queue.take(&key).is_some());
     assert_eq!([push(), push()], [false, false]);

@@ -191,6 +191,11 @@ async fn a_compose_project_name_in_the_path_selects_the_same_stack_as_the_cli() 
 
 pub fn commit(repository: &Path, keys: &str) {
     std::fs::write(repository.join("compose.yaml"), compose(keys)).unwrap();
+    commit_all(repository);
+}
+
+/// Commits every file, in a repository that is created if necessary.
+pub fn commit_all(repository: &Path) {
     for arguments in [
         "init -b main",
         "add .",
@@ -212,14 +217,18 @@ pub fn commit(repository: &Path, keys: &str) {
 /// Delivers a Git push webhook, and returns the stack after the redeploy.
 async fn push(client: &TestClient) -> Value {
     let hook = client.json("stacks/shop/webhook").await;
-    let request = Request::post(
+    assert_eq!(client.server.send(push_request(&hook)).await.status, 202);
+    client.json("stacks/shop?wait=20s").await
+}
+
+/// A push to `main`, for the webhook with these settings.
+pub fn push_request(hook: &Value) -> Request {
+    Request::post(
         hook["path"].as_str().unwrap(),
         r#"{"ref": "refs/heads/main"}"#,
     )
     .header("x-gitlab-event", "Push Hook")
-    .header("x-gitlab-token", hook["secret"].as_str().unwrap());
-    assert_eq!(client.server.send(request).await.status, 202);
-    client.json("stacks/shop?wait=20s").await
+    .header("x-gitlab-token", hook["secret"].as_str().unwrap())
 }
 
 #[tokio::test]

@@ -52,7 +52,7 @@ pub struct ImageBuild {
 
 /// Finds the Dockerfile of a directory.
 pub fn find_dockerfile(directory: &Path) -> Option<PathBuf> {
-    let paths = ["Dockerfile", "dockerfile", "Containerfile"].map(|name| directory.join(name));
+    let paths = prism_app::BuildSettings::DOCKERFILES.map(|name| directory.join(name));
     paths.into_iter().find(|path| path.is_file())
 }
 
@@ -170,12 +170,7 @@ fn secret_mount(text: &str) -> Result<(String, String), Failure> {
         )
         .next("prismctl secret set NAME < FILE"));
     }
-    let (id, name) = match text.split_once('=') {
-        // Docker's spelling.
-        Some(("id", name)) => (name, name),
-        pair => pair.unwrap_or((text, text)),
-    };
-    Ok((id.to_owned(), name.to_owned()))
+    Ok(prism_spec::BuildSpec::secret_mount(text))
 }
 
 /// The second half of [`ImageBuild::run`], for a caller that has already scanned the context.

@@ -75,16 +75,16 @@ pub struct BuildArgs {
 pub(super) struct BuildStepArgs {
     /// Build this stage [default: the last]
     #[arg(long, value_name = "STAGE")]
-    target: Option<String>,
+    pub(super) target: Option<String>,
     /// Set an ARG; NAME alone copies your variable; may be repeated
     #[arg(long, value_name = "NAME[=VALUE]", value_parser = variable)]
-    build_arg: Vec<(String, String)>,
+    pub(super) build_arg: Vec<(String, String)>,
     /// Run every step, even if its result is cached
     #[arg(long)]
-    no_cache: bool,
+    pub(super) no_cache: bool,
     /// Check registries for newer base images
     #[arg(long)]
-    pull: bool,
+    pub(super) pull: bool,
 }
 
 impl BuildStepArgs {

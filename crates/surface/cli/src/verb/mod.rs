@@ -1,6 +1,7 @@
 //! The subcommands. Each module holds the arguments, requests and output of one.
 
 pub mod agent;
+pub mod app;
 pub mod backup;
 pub mod build;
 pub mod ca;

@@ -94,6 +94,10 @@ fn kind_of(name: &str, bytes: &[u8]) -> Result<FileKind, Failure> {
     match named.min_by_key(|kind| **kind == WorkType::Stack) {
         Some(WorkType::Agent) if has("type") => Ok(FileKind::AgentType),
         Some(kind) => Ok(FileKind::Work(*kind)),
+        None if has("app") => Err(Failure::usage(format!(
+            "{name} has the settings of an app, which is built from its directory"
+        ))
+        .next("prismctl deploy DIRECTORY")),
         None if has("include") => Ok(FileKind::Work(WorkType::Stack)),
         None if has("pool") => Ok(FileKind::Pool),
         None if text.lines().any(|line| line.starts_with("FROM ")) => Err(Failure::usage(format!(

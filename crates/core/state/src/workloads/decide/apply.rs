@@ -21,12 +21,26 @@ pub(crate) fn apply(
     stopped: Option<bool>,
 ) -> Result<Reply, Rejection> {
     d.state.check_workload_support()?;
-    if let Some(old) = d.state.workload_named(&spec.instance.namespace, &spec.name) {
-        crate::stacks::decide::check_standalone(d.state, old)?;
+    let state = d.state;
+    let old = state.workload_named(&spec.instance.namespace, &spec.name);
+    if let Some(old) = old {
+        crate::stacks::decide::check_standalone(state, old)?;
     }
     let reply = create_or_update(d, id, spec, expected, stopped, false)?;
     super::settle_relations(d)?;
+    if let Some(old) = old {
+        crate::apps::follow::applied(d, old, spec)?;
+    }
     Ok(reply)
+}
+
+/// Applies one workload of an app. A stopped one stays stopped.
+pub(crate) fn apply_process(
+    d: &mut ChangeBuilder<'_>,
+    id: WorkloadId,
+    spec: &WorkloadSpec,
+) -> Result<Reply, WorkloadRefusal> {
+    create_or_update(d, id, spec, None, None, false)
 }
 
 /// Applies one service of a stack, and starts it if it is stopped, has failed or has exited.

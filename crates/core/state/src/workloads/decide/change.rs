@@ -59,6 +59,13 @@ pub(crate) fn change(
     }
     let reply = super::commit(d, old, new, &target.spec)?;
     super::settle_relations(d)?;
+    match change {
+        WorkloadChange::Scale(replicas) => crate::apps::follow::scaled(d, old, *replicas),
+        WorkloadChange::Rollback { .. } if target.number != old.revision => {
+            crate::apps::follow::rolled_back(d, old, target)?
+        }
+        _ => {}
+    }
     Ok(reply)
 }
 

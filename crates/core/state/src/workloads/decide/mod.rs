@@ -25,7 +25,7 @@ use crate::decide::draft::ChangeBuilder;
 use crate::{Reply, RevisionRecord, State, Subject, WorkloadRecord, WorkloadRecordChange};
 
 pub(crate) use addresses::assign_missing_addresses;
-pub(crate) use apply::{apply, apply_service};
+pub(crate) use apply::{apply, apply_process, apply_service};
 pub(crate) use change::{autoscale, change};
 pub(crate) use overlay::WorkloadOverlay;
 pub(crate) use refusal::WorkloadRefusal;
@@ -107,9 +107,23 @@ pub(crate) fn delete(
         return crate::stacks::decide::delete_one_off(d, workload);
     }
     crate::stacks::decide::check_standalone(d.state, workload)?;
+    let state = d.state;
+    for member in state.deleted_with(workload) {
+        delete_alone(d, member, volumes)?;
+    }
+    crate::apps::follow::deleted(d, workload)?;
+    Ok(Reply::Ok)
+}
+
+/// Deletes one workload that is in no stack, and remembers where its data is.
+pub(crate) fn delete_alone(
+    d: &mut ChangeBuilder<'_>,
+    workload: &WorkloadRecord,
+    volumes: bool,
+) -> Result<Reply, Rejection> {
     d.changes
         .extend(d.state.keep_mounts(workload, volumes, d.now));
-    begin_delete(d, id, volumes)
+    begin_delete(d, workload.id, volumes)
 }
 
 pub(crate) fn begin_delete(

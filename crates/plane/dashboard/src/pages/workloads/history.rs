@@ -43,7 +43,10 @@ pub(super) fn table(
             Cell::badge(result(revision)),
             Cell::time(cx, revision.created),
             Cell::optional(revision.author.as_deref()),
-            Cell::text(summary(revision)),
+            Cell::text(match &revision.commit {
+                Some(commit) => format!("Commit {commit}. {}", summary(revision)),
+                None => summary(revision),
+            }),
             Cell::action(rollback),
         ];
         table.row(number, row);

@@ -13,9 +13,10 @@ use tokio::sync::OwnedMutexGuard;
 
 use super::load::LoadedStack;
 use super::prepare::{PreparedStack, is_skipped};
+use super::push::GitTarget;
 use super::request::{authorize, parse_body};
 use super::secrets::SavedRequest;
-use super::{StackKey, background, detailed_view, plan, tagged_json};
+use super::{StackKey, detailed_view, load, plan, tagged_json};
 use crate::api_data::contents;
 use crate::api_instances::{impact, workloads};
 use crate::api_jobs::submit;
@@ -31,7 +32,7 @@ pub(crate) async fn apply(app: &Arc<App>, request: ApiRequest) -> ApiResult<Resp
 
 pub(crate) async fn redeploy(app: &Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {
     let key = StackKey::of(app, &request).await?;
-    let saved = SavedRequest::read(app, &key).await?;
+    let saved = SavedRequest::read(app, &GitTarget::Stack(key.clone())).await?;
     deploy(app, request, key, saved.body).await
 }
 
@@ -48,7 +49,7 @@ pub(super) async fn deploy(
         }
         app.control.read(|s| key.version(s)).await
     };
-    let loaded = background::load(app, &request, &key, &body).await?;
+    let loaded = load::in_background(app, &request, &key, &body).await?;
     let app = app.clone();
     // A client that hangs up must not leave new secrets beside the old services.
     run_to_completion(async move {
@@ -58,7 +59,10 @@ pub(super) async fn deploy(
         }
         // A redeploy must neither undo a later apply nor bring back a deleted stack.
         if request.route.op != Op::StackApply
-            && (SavedRequest::read(&app, &key).await?.body != body
+            && (SavedRequest::<StackBody>::read(&app, &GitTarget::Stack(key.clone()))
+                .await?
+                .body
+                != body
                 || app.control.read(|s| key.version(s)).await != version)
         {
             let message = format!(

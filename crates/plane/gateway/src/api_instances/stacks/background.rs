@@ -1,18 +1,19 @@
-//! Loads that outlive their request. A client that repeats the request joins the same load.
+//! Loads of stacks and apps that outlive their request. A client that repeats the request joins the same load.
 
+use std::any::Any;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use parking_lot::{Mutex, MutexGuard};
-use prism_api::{Op, StackBody};
+use prism_api::StackBody;
 use prism_types::{Name, Reason, Right, Rights};
 use sha2::{Digest, Sha256};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use super::load::LoadedStack;
+use super::push::is_push;
 use super::{StackKey, internal};
 use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
@@ -26,15 +27,15 @@ const LOAD_HOURS_MAX: u64 = 2;
 const LOADS_MAX: usize = 32;
 const NAMESPACE_LOADS_MAX: usize = 8;
 
-/// The namespace, and a digest of the request, its caller and the stack's version.
+/// The namespace, and a digest of the request, its caller and the version that it changes.
 type LoadKey = (Name, [u8; 32]);
 
 /// The inputs of a load, and its link to the waiting requests.
-pub(super) struct LoadTask {
+pub(crate) struct LoadTask<B = StackBody> {
     pub app: Arc<App>,
     pub key: StackKey,
-    pub body: StackBody,
-    /// See [`LoadTask::rights_of`].
+    pub body: B,
+    /// See [`rights_of`].
     pub rights: Rights,
     /// The caller, who owns the builds.
     pub origin: Option<prism_state::Origin>,
@@ -45,7 +46,8 @@ pub(super) struct LoadTask {
 
 struct LoadProgress {
     step: String,
-    result: Option<ApiResult<LoadedStack>>,
+    /// The key includes the operation, which determines the type.
+    result: Option<ApiResult<Arc<dyn Any + Send + Sync>>>,
 }
 
 struct PendingLoad {
@@ -65,11 +67,17 @@ impl BackgroundLoads {
         self.0.lock()
     }
 
-    fn join_or_start(
+    fn join_or_start<B, T, F>(
         &self,
         id: &LoadKey,
-        task: LoadTask,
-    ) -> ApiResult<watch::Receiver<LoadProgress>> {
+        task: LoadTask<B>,
+        work: fn(Arc<LoadTask<B>>) -> F,
+    ) -> ApiResult<watch::Receiver<LoadProgress>>
+    where
+        B: Send + Sync + 'static,
+        T: Send + Sync + 'static,
+        F: Future<Output = ApiResult<T>> + Send + 'static,
+    {
         let mut all = self.lock();
         if let Some(load) = all.get_mut(id) {
             load.was_abandoned |= load
@@ -81,7 +89,8 @@ impl BackgroundLoads {
         if all.len() >= LOADS_MAX
             || all.keys().filter(|other| other.0 == id.0).count() >= NAMESPACE_LOADS_MAX
         {
-            let message = "too many stacks are being prepared; nothing was changed, so try again";
+            let message =
+                "too many stacks and apps are being prepared; nothing was changed, so try again";
             return Err(ApiError::new(Reason::Overloaded, message).retryable());
         }
         let progress = task.progress.subscribe();
@@ -93,7 +102,8 @@ impl BackgroundLoads {
                 was_abandoned: false,
             },
         );
-        prism_spawn::task(run(Arc::new(task), id.clone()));
+        let task = Arc::new(task);
+        prism_spawn::task(run(task.clone(), id.clone(), work(task)));
         Ok(progress)
     }
 
@@ -117,23 +127,23 @@ fn interrupted() -> ApiError {
     .retryable()
 }
 
-impl LoadTask {
-    /// The caller's rights, plus those that a grant may replace. Each host name and port is checked
-    /// when the stack is applied.
-    pub(super) fn rights_of(
-        state: &prism_state::State,
-        request: &ApiRequest,
-        key: &StackKey,
-    ) -> Rights {
-        let granted = state.namespace(&key.namespace).into_iter().flat_map(|it| {
-            [
-                (!it.grants.hosts.is_empty()).then_some(Right::Routes),
-                (!it.grants.ports.is_empty()).then_some(Right::Publish),
-            ]
-        });
-        request.rights(state).union(granted.flatten().collect())
-    }
+/// The caller's rights, plus those that a grant may replace. Each host name and port is checked
+/// when the workloads are applied.
+pub(super) fn rights_of(
+    state: &prism_state::State,
+    request: &ApiRequest,
+    key: &StackKey,
+) -> Rights {
+    let granted = state.namespace(&key.namespace).into_iter().flat_map(|it| {
+        [
+            (!it.grants.hosts.is_empty()).then_some(Right::Routes),
+            (!it.grants.ports.is_empty()).then_some(Right::Publish),
+        ]
+    });
+    request.rights(state).union(granted.flatten().collect())
+}
 
+impl<B: Clone> LoadTask<B> {
     pub(super) fn may_use_host_paths(&self) -> bool {
         self.rights.contains(Right::HostPaths)
     }
@@ -142,10 +152,10 @@ impl LoadTask {
         app: &Arc<App>,
         request: &ApiRequest,
         key: &StackKey,
-        body: &StackBody,
+        body: &B,
         rights: Rights,
     ) -> Self {
-        let step = "reading the Compose files".to_owned();
+        let step = "reading the files".to_owned();
         Self {
             app: app.clone(),
             key: key.clone(),
@@ -158,7 +168,7 @@ impl LoadTask {
     }
 
     /// Runs `work` from a blocking thread, without holding up the server's shutdown.
-    pub(super) fn block_on<T>(
+    pub(crate) fn block_on<T>(
         &self,
         runtime: &tokio::runtime::Handle,
         work: impl Future<Output = ApiResult<T>>,
@@ -169,14 +179,18 @@ impl LoadTask {
     }
 
     /// `step` continues the word "still".
-    pub(super) fn report(&self, step: String) {
+    pub(crate) fn report(&self, step: String) {
         self.progress.send_modify(|progress| progress.step = step);
     }
 }
 
-async fn run(task: Arc<LoadTask>, id: LoadKey) {
+async fn run<B, T: Send + Sync + 'static>(
+    task: Arc<LoadTask<B>>,
+    id: LoadKey,
+    work: impl Future<Output = ApiResult<T>> + Send + 'static,
+) {
     // In a task of its own, a panic becomes an error for the waiting requests.
-    let mut work = prism_spawn::task(super::load::load(task.clone()));
+    let mut work = prism_spawn::task(work);
     let limited = timeout(Duration::from_secs(LOAD_HOURS_MAX * 3600), &mut work);
     let result = match task.app.stop.run_until_cancelled(limited).await {
         Some(Ok(joined)) => joined.map_err(internal).flatten(),
@@ -190,6 +204,7 @@ async fn run(task: Arc<LoadTask>, id: LoadKey) {
         None => Err(interrupted()),
     };
     work.abort();
+    let result = result.map(|loaded| Arc::new(loaded) as Arc<dyn Any + Send + Sync>);
     task.cancel.store(true, Ordering::Relaxed);
     task.progress
         .send_modify(|progress| progress.result = Some(result));
@@ -200,24 +215,35 @@ async fn run(task: Arc<LoadTask>, id: LoadKey) {
     task.app.stack_loads.remove(&id, &task.progress.subscribe());
 }
 
-/// Returns the loaded project, or asks the client to repeat the request. A push waits to the end.
-pub(super) async fn load(
+/// A finished load.
+pub(crate) struct LoadResult<T> {
+    pub loaded: T,
+    /// A warning if the checkout may be older than the request.
+    pub stale_commit: Option<String>,
+}
+
+/// Returns the result of `work`, or asks the client to repeat the request. A push waits to the end.
+pub(crate) async fn load<B, T, F>(
     app: &Arc<App>,
     request: &ApiRequest,
     key: &StackKey,
-    body: &StackBody,
-) -> ApiResult<LoadedStack> {
-    let (rights, version) = app
-        .control
-        .read(|s| (LoadTask::rights_of(s, request, key), key.version(s)))
-        .await;
+    body: &B,
+    version: u64,
+    work: fn(Arc<LoadTask<B>>) -> F,
+) -> ApiResult<LoadResult<T>>
+where
+    B: Clone + serde::Serialize + Send + Sync + 'static,
+    T: Clone + Send + Sync + 'static,
+    F: Future<Output = ApiResult<T>> + Send + 'static,
+{
+    let rights = app.control.read(|s| rights_of(s, request, key)).await;
     let token = request.caller.as_ref().map(|caller| caller.token);
     let identity =
         crate::handler::response::line(&(request.route.op.name(), &key.name, version, token, body));
     let id: LoadKey = (key.namespace.clone(), Sha256::digest(identity).into());
     let task = LoadTask::new(app, request, key, body, rights);
-    let mut progress = app.stack_loads.join_or_start(&id, task)?;
-    let budget = if request.route.op == Op::StackPush {
+    let mut progress = app.stack_loads.join_or_start(&id, task, work)?;
+    let budget = if is_push(request) {
         Duration::MAX
     } else {
         REQUEST_BUDGET
@@ -234,9 +260,10 @@ pub(super) async fn load(
         .stack_loads
         .remove(&id, &progress)
         .is_some_and(|load| load.was_abandoned);
-    let mut loaded = result?;
-    if was_abandoned && body.git.is_some() {
-        loaded.warnings.push("The commit was fetched for an earlier, identical request. Repeat the command to deploy later pushes.".to_owned());
-    }
-    Ok(loaded)
+    let loaded = result?.downcast_ref::<T>().cloned();
+    let warning = "The commit was fetched for an earlier, identical request. Repeat the command to deploy later pushes.";
+    Ok(LoadResult {
+        loaded: loaded.ok_or_else(|| internal("the load has another type"))?,
+        stale_commit: was_abandoned.then(|| warning.to_owned()),
+    })
 }

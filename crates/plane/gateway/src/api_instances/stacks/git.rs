@@ -1,4 +1,4 @@
-//! Checks out a stack's repository with the caller's rights.
+//! Checks out the repository of a stack or app with the caller's rights.
 
 use prism_api::GitRepository;
 use prism_checkout::{CheckoutError, FailureKind, GitCheckout, GitRequest, GitUrl};
@@ -9,10 +9,12 @@ use prism_types::{Reason, Right};
 use super::background::LoadTask;
 use crate::handler::api_error::{ApiError, ApiResult};
 
-/// Blocks. The source lacks the files and profiles, which only the loader knows.
-pub(super) fn fetch(
-    task: &LoadTask,
+/// Blocks. The source lacks the files and profiles, which only the loader knows. `noun` starts the
+/// names of its secrets.
+pub(crate) fn fetch<B: Clone>(
+    task: &LoadTask<B>,
     repository: &GitRepository,
+    noun: &str,
 ) -> ApiResult<(GitCheckout, GitSource)> {
     // Git follows redirects and submodules, so no check of the URL keeps it off private addresses.
     if !task.rights.contains(Right::Git) {
@@ -44,11 +46,21 @@ pub(super) fn fetch(
         url: request.url.to_string(),
         reference: request.reference,
         commit: checkout.commit.clone(),
-        request_secret: format!("stack.{}.git.request", task.key.name),
-        webhook_secret: format!("stack.{}.git.webhook", task.key.name),
+        request_secret: format!("{noun}.{}.git.request", task.key.name),
+        webhook_secret: format!("{noun}.{}.git.webhook", task.key.name),
         ..GitSource::default()
     };
     Ok((checkout, source))
+}
+
+/// The invalid field of a request's `git`, and the reason.
+pub(crate) fn body_problem(git: &GitRepository) -> Option<(&'static str, &'static str)> {
+    let secret = git.webhook_secret.as_ref()?;
+    let is_valid = (16..=256).contains(&secret.len()) && secret.trim() == secret.as_str();
+    (!is_valid).then_some((
+        "git.webhook_secret",
+        "expected 16 to 256 bytes without surrounding spaces",
+    ))
 }
 
 impl From<CheckoutError> for ApiError {

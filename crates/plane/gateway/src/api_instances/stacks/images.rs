@@ -125,7 +125,7 @@ impl ImageResolver<'_> {
 }
 
 /// The current revision's image, unless it is local: such an image can be rebuilt under its name.
-fn current_image(state: &State, spec: &WorkloadSpec) -> Option<ResolvedImage> {
+pub(crate) fn current_image(state: &State, spec: &WorkloadSpec) -> Option<ResolvedImage> {
     let new = &spec.instance;
     let old = state.workload_spec(state.workload_named(&new.namespace, &spec.name)?.id)?;
     let Some(ImageRef::Named(reference)) = &old.resolved.image else {

@@ -12,9 +12,11 @@ use serde_json::{Value, json};
 
 use super::background::LoadTask;
 use super::binds::{self, BindChoice, BindContext};
-use super::{about_service, blocking, build, git, images, selection, sources, trees};
+use super::{StackKey, about_service, blocking, build, git, images, selection, sources, trees};
 use crate::api_data::volumes;
+use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
+use crate::handler::api_request::ApiRequest;
 
 const PROBLEMS_SHOWN: usize = 100;
 
@@ -29,7 +31,21 @@ pub(super) struct LoadedStack {
     pub followed_ref: Option<String>,
 }
 
-pub(super) async fn load(task: Arc<LoadTask>) -> ApiResult<LoadedStack> {
+/// Loads the project in the background, or asks the client to repeat the request.
+pub(super) async fn in_background(
+    app: &Arc<App>,
+    request: &ApiRequest,
+    key: &StackKey,
+    body: &prism_api::StackBody,
+) -> ApiResult<LoadedStack> {
+    let version = app.control.read(|s| key.version(s)).await;
+    let mut result = super::background::load(app, request, key, body, version, load).await?;
+    let stale_commit = result.stale_commit.filter(|_| body.git.is_some());
+    result.loaded.warnings.extend(stale_commit);
+    Ok(result.loaded)
+}
+
+async fn load(task: Arc<LoadTask>) -> ApiResult<LoadedStack> {
     let options = task.app.control.read(|s| options(s, &task)).await?;
     // One thread owns the checkout, so that a cancelled load removes it only after its last use.
     let (shared, runtime) = (task.clone(), tokio::runtime::Handle::current());
@@ -94,7 +110,7 @@ fn load_project(
         .body
         .git
         .as_ref()
-        .map(|it| git::fetch(task, it))
+        .map(|it| git::fetch(task, it, "stack"))
         .transpose()?;
     let checkout = fetched.as_ref().map(|(checkout, _)| checkout);
     let mut files = sources::SourceFiles::new(&task.body, checkout)?;

@@ -2,19 +2,19 @@
 //! minutes. It then admits each service as a workload, and commits all of them in one command.
 
 mod apply;
-mod background;
+pub(crate) mod background;
 mod binds;
 mod build;
 pub(crate) mod export;
-mod git;
-mod images;
+pub(crate) mod git;
+pub(crate) mod images;
 mod load;
 mod plan;
 mod prepare;
 pub(crate) mod push;
 mod quota;
 pub(crate) mod request;
-mod secrets;
+pub(crate) mod secrets;
 mod selection;
 mod sources;
 pub(crate) mod trees;
@@ -169,14 +169,14 @@ fn about_service(service: &str, keys: &[&str], mut error: ApiError) -> ApiError 
     error.detail("service", service)
 }
 
-fn internal(error: impl std::fmt::Display) -> ApiError {
+pub(crate) fn internal(error: impl std::fmt::Display) -> ApiError {
     ApiError::new(
         Reason::Internal,
-        format!("cannot prepare the stack: {error}"),
+        format!("cannot prepare the deployment: {error}"),
     )
 }
 
-async fn blocking<T: Send + 'static>(
+pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> ApiResult<T> + Send + 'static,
 ) -> ApiResult<T> {
     prism_spawn::blocking(work).await.map_err(internal)?

@@ -14,7 +14,7 @@ use prism_types::{PublishedPort, TimeMs, Verb};
 
 use super::prepare::{PreparedStack, is_skipped};
 use super::request::{authorize, etag, parse_body, require_verb};
-use super::{StackKey, background};
+use super::{StackKey, load};
 use crate::api_instances::workloads::network;
 use crate::api_instances::workloads::plan::{changes, placeable_spec, rollout, volume_step};
 use crate::app::App;
@@ -34,7 +34,7 @@ pub(crate) async fn plan(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Resp
         plan.warnings.push(SKIPPED.to_owned());
         return response::json(&plan);
     }
-    let loaded = background::load(app, request, &key, &body).await?;
+    let loaded = load::in_background(app, request, &key, &body).await?;
     let docker_reasons = loaded
         .translation
         .docker_reasons

@@ -10,7 +10,7 @@ use prism_state::{StackRequest, State, check_stack};
 use prism_types::{Id, Name, NodeId, TimeMs};
 
 use super::load::LoadedStack;
-use super::secrets::{SavedRequest, SecretWrites};
+use super::secrets::{SavedRequest, SecretWrites, saved_repository};
 use super::{StackKey, about_service, quota, selection};
 use crate::api_data::admission::AdmissionMode;
 use crate::api_data::volumes;
@@ -231,22 +231,21 @@ async fn save_git_request(
     followed_ref: Option<String>,
     secrets: &mut SecretWrites,
 ) -> ApiResult<()> {
-    if let (StackSource::Git(source), Some(caller), Op::StackApply | Op::StackPlan) =
-        (&header.source, &request.caller, request.route.op)
-    {
-        let certificate = caller.client.as_ref().map(ToString::to_string);
-        let saved = SavedRequest {
-            // A later push must not repeat a change of storage.
-            body: StackBody {
-                binds: None,
-                ..body.clone()
-            },
-            author: app.control.read(|s| s.principal(caller.token)).await,
-            certificate,
-            followed_ref,
-        };
+    let (StackSource::Git(source), Op::StackApply | Op::StackPlan) =
+        (&header.source, request.route.op)
+    else {
+        return Ok(());
+    };
+    let repeated = StackBody {
+        git: saved_repository(body.git.as_ref()),
+        // A later push must not repeat a change of storage, nor be skipped for its `revision_id`.
+        binds: None,
+        revision_id: None,
+        ..body.clone()
+    };
+    if let Some(saved) = SavedRequest::of_caller(app, request, repeated, followed_ref).await {
         secrets
-            .add_git(app, &header.namespace, source, saved)
+            .add_git(app, &header.namespace, source, body.git.as_ref(), saved)
             .await?;
     }
     Ok(())

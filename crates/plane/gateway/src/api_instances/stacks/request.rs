@@ -111,10 +111,6 @@ fn body_problem(body: &StackBody) -> Option<(&'static str, &'static str)> {
     let overlays = usize::from(super::sources::dotenv_overlay(body).is_some());
     let has_files = body.compose.is_some() || files.count() > overlays;
     let trees = || body.trees.iter().flat_map(|trees| trees.values());
-    let secret = body
-        .git
-        .as_ref()
-        .and_then(|git| git.webhook_secret.as_ref());
     let is_bad_id =
         |id: &String| !(1..=REVISION_ID_MAX).contains(&id.len()) || id.contains(char::is_control);
     Some(
@@ -136,13 +132,8 @@ fn body_problem(body: &StackBody) -> Option<(&'static str, &'static str)> {
                 "trees",
                 "expected a SHA-256 digest in lower-case hexadecimal",
             )
-        } else if secret.is_some_and(|secret| {
-            !(16..=256).contains(&secret.len()) || secret.trim() != secret.as_str()
-        }) {
-            (
-                "git.webhook_secret",
-                "expected 16 to 256 bytes without surrounding spaces",
-            )
+        } else if let Some(problem) = body.git.as_ref().and_then(super::git::body_problem) {
+            problem
         } else if body.revision_id.as_ref().is_some_and(is_bad_id) {
             ("revision_id", "expected 1 to 256 bytes of plain text")
         } else {

@@ -1,23 +1,25 @@
-//! The secrets that a stack owns. A write restarts their users, so only changed values are written.
+//! The secrets that a stack or app owns. A write restarts their users, so only changed values are written.
 
 use std::collections::BTreeMap;
 
-use prism_api::StackBody;
+use prism_api::GitRepository;
+use prism_spec::GitSource;
 use prism_spec::limits::SECRET_MAX;
-use prism_spec::{GitSource, StackSource};
 use prism_state::{AccessCommand, Command, SecretRecord, State};
 use prism_types::{Millis, Name, Reason, TimeMs, TokenId};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::{StackKey, internal};
+use super::internal;
+use super::push::GitTarget;
 use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
 
 /// The request that a redeploy repeats.
 #[derive(Serialize, Deserialize)]
-pub(super) struct SavedRequest {
-    pub body: StackBody,
+pub(crate) struct SavedRequest<B> {
+    pub body: B,
     /// The token whose rights a push uses.
     pub author: TokenId,
     /// The client certificate that stood for the token.
@@ -29,40 +31,62 @@ pub(super) struct SavedRequest {
 /// saved request to read its credentials, nor set one with another author.
 const REQUEST_LABEL: &str = "stack request";
 
-impl SavedRequest {
-    pub(super) async fn read(app: &App, key: &StackKey) -> ApiResult<Self> {
-        let name = git_source(app, key).await?.request_secret;
-        let value = read(app, &key.namespace, &name, REQUEST_LABEL).await?;
+impl<B: DeserializeOwned> SavedRequest<B> {
+    pub(crate) async fn read(app: &App, target: &GitTarget) -> ApiResult<Self> {
+        let name = app.control.read(|s| target.source(s)).await?.request_secret;
+        let value = read(app, &target.key().namespace, &name, REQUEST_LABEL).await?;
         serde_json::from_slice(&value).map_err(|_| unreadable(&name, "its format is unknown"))
+    }
+
+    /// The request of this caller, if there is one.
+    pub(crate) async fn of_caller(
+        app: &App,
+        request: &ApiRequest,
+        body: B,
+        followed_ref: Option<String>,
+    ) -> Option<Self> {
+        let caller = request.caller.as_ref()?;
+        Some(Self {
+            body,
+            author: app.control.read(|s| s.principal(caller.token)).await,
+            certificate: caller.client.as_ref().map(ToString::to_string),
+            followed_ref,
+        })
     }
 }
 
-pub(super) async fn webhook_secret(app: &App, key: &StackKey) -> ApiResult<Vec<u8>> {
-    let name = git_source(app, key).await?.webhook_secret;
-    match read(app, &key.namespace, &name, &name).await?.trim_ascii() {
+pub(super) async fn webhook_secret(app: &App, target: &GitTarget) -> ApiResult<Vec<u8>> {
+    let name = app.control.read(|s| target.source(s)).await?.webhook_secret;
+    match read(app, &target.key().namespace, &name, &name)
+        .await?
+        .trim_ascii()
+    {
         [] => Err(unreadable(&name, "it is blank")),
         value => Ok(value.to_vec()),
     }
 }
 
-async fn git_source(app: &App, key: &StackKey) -> ApiResult<GitSource> {
-    match app
-        .control
-        .read(|s| key.find(s).map(|it| it.source.clone()))
-        .await?
-    {
-        StackSource::Git(source) => Ok(source),
-        StackSource::Files => Err(ApiError::new(
-            Reason::WrongState,
-            format!(
-                "stack {} did not come from Git; deploy it with `prismctl stack up --git URL`",
-                key.name
-            ),
-        )),
-    }
+/// A new password or webhook secret.
+pub(crate) fn random_text() -> ApiResult<String> {
+    let mut random = [0; 32];
+    getrandom::fill(&mut random).map_err(internal)?;
+    Ok(hex::encode(random))
 }
 
-async fn read(app: &App, namespace: &Name, name: &str, label: &str) -> ApiResult<Vec<u8>> {
+/// The repository to save for redeploys, without the webhook's secret, which is stored apart.
+pub(crate) fn saved_repository(given: Option<&GitRepository>) -> Option<GitRepository> {
+    given.map(|it| GitRepository {
+        webhook_secret: None,
+        ..it.clone()
+    })
+}
+
+pub(crate) async fn read(
+    app: &App,
+    namespace: &Name,
+    name: &str,
+    label: &str,
+) -> ApiResult<Vec<u8>> {
     let sealed = app
         .control
         .read(|s| s.secret(namespace, name).map(|it| it.sealed.clone()))
@@ -81,7 +105,9 @@ async fn read(app: &App, namespace: &Name, name: &str, label: &str) -> ApiResult
 fn unreadable(name: &str, why: &str) -> ApiError {
     ApiError::new(
         Reason::WrongState,
-        format!("cannot read secret {name}: {why}; run `prismctl stack up` again"),
+        format!(
+            "cannot read secret {name}: {why}; run `prismctl stack up` or `prismctl deploy` again"
+        ),
     )
 }
 
@@ -93,10 +119,10 @@ struct SecretWrite {
 
 /// The values that differ from the stored ones, by name.
 #[derive(Default)]
-pub(super) struct SecretWrites(BTreeMap<String, SecretWrite>);
+pub(crate) struct SecretWrites(BTreeMap<String, SecretWrite>);
 
 impl SecretWrites {
-    pub(super) async fn add(
+    pub(crate) async fn add(
         &mut self,
         app: &App,
         namespace: &Name,
@@ -147,47 +173,41 @@ impl SecretWrites {
         Ok(())
     }
 
-    pub(super) async fn add_git(
+    /// Stores the request that a push repeats, and the webhook's secret.
+    pub(crate) async fn add_git(
         &mut self,
         app: &App,
         namespace: &Name,
         source: &GitSource,
-        mut saved: SavedRequest,
+        given: Option<&GitRepository>,
+        saved: SavedRequest<impl Serialize>,
     ) -> ApiResult<()> {
-        let mut secret = saved
-            .body
-            .git
-            .as_mut()
-            .and_then(|git| git.webhook_secret.take());
+        let mut secret = given.and_then(|git| git.webhook_secret.clone());
         if secret.is_none()
             && app
                 .control
                 .read(|s| s.secret(namespace, &source.webhook_secret).is_none())
                 .await
         {
-            let mut random = [0; 32];
-            getrandom::fill(&mut random).map_err(internal)?;
-            secret = Some(hex::encode(random));
+            secret = Some(random_text()?);
         }
         if let Some(secret) = secret {
             self.add(app, namespace, &source.webhook_secret, secret.into_bytes())
                 .await?;
         }
-        // With its `revision_id`, every redeploy would be skipped.
-        saved.body.revision_id = None;
         let value = serde_json::to_vec(&saved).map_err(internal)?;
         self.add_labelled(app, namespace, &source.request_secret, REQUEST_LABEL, value)
             .await
     }
 
-    pub(super) fn versions(&self) -> BTreeMap<String, TimeMs> {
+    pub(crate) fn versions(&self) -> BTreeMap<String, TimeMs> {
         self.0
             .iter()
             .map(|(name, write)| (name.clone(), write.version))
             .collect()
     }
 
-    pub(super) async fn write(
+    pub(crate) async fn write(
         &self,
         app: &App,
         request: &ApiRequest,

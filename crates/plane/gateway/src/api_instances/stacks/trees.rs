@@ -155,7 +155,7 @@ impl TreeContents {
         digest
     }
 
-    fn add_manifest(
+    pub(crate) fn add_manifest(
         &mut self,
         mut entries: Vec<ManifestEntry>,
         file: Option<&str>,
@@ -203,7 +203,11 @@ fn utf8(path: &Path) -> io::Result<&str> {
 }
 
 /// Writes the missing contents to the server's own node. Blocks.
-pub(super) fn store(task: &LoadTask, contents: &TreeContents, runtime: &Handle) -> ApiResult<()> {
+pub(crate) fn store<B: Clone>(
+    task: &LoadTask<B>,
+    contents: &TreeContents,
+    runtime: &Handle,
+) -> ApiResult<()> {
     let namespace = || task.key.namespace.clone();
     let digests: Vec<String> = contents.by_digest.keys().cloned().collect();
     for some in digests.chunks(DIGESTS_PER_CALL) {

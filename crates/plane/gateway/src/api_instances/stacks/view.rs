@@ -7,6 +7,8 @@ use prism_spec::StackSource;
 use prism_state::{StackRecord, State};
 use prism_types::Labels;
 
+use super::StackKey;
+use super::push::GitTarget;
 use crate::api_instances::workloads::{self, count, wait};
 use crate::app::App;
 
@@ -50,18 +52,12 @@ pub(super) fn view(app: &App, state: &State, stack: &StackRecord, instances: usi
         change_token: change_token(app, state, stack),
         git: match stack.source.clone() {
             StackSource::Files => None,
-            StackSource::Git(git) => Some(GitSourceView {
-                url: git.url,
-                reference: git.reference,
-                commit: git.commit,
-                files: git.files,
-                profiles: git.profiles,
-            }),
+            StackSource::Git(git) => Some(git_view(git)),
         },
         origin: stack.files.origin.clone().map(Into::into),
         directory: stack.files.host().map(|host| directory(state, host)),
         unapplied: Some(stack.files.unapplied.clone()).filter(|all| !all.is_empty()),
-        deploying: app.pushes.is_deploying(stack),
+        deploying: is_deploying(app, stack),
         last_error: stack.last_error.clone(),
         author: stack.author.clone(),
         labels: labels(state, stack),
@@ -69,6 +65,22 @@ pub(super) fn view(app: &App, state: &State, stack: &StackRecord, instances: usi
         updated: stack.updated,
         services_ready: count(ready.count()),
         services,
+    }
+}
+
+fn is_deploying(app: &App, stack: &StackRecord) -> bool {
+    let (namespace, name) = (stack.namespace.clone(), stack.name.clone());
+    app.pushes
+        .is_deploying(&GitTarget::Stack(StackKey { namespace, name }))
+}
+
+pub(crate) fn git_view(git: prism_spec::GitSource) -> GitSourceView {
+    GitSourceView {
+        url: git.url,
+        reference: git.reference,
+        commit: git.commit,
+        files: git.files,
+        profiles: git.profiles,
     }
 }
 
@@ -140,7 +152,7 @@ pub(super) fn message(services: &[ServiceView]) -> Option<String> {
 
 pub(super) fn is_settled(app: &App, state: &State, stack: &StackRecord) -> bool {
     let mut workloads = stack.services.values().filter_map(|id| state.workload(*id));
-    !app.pushes.is_deploying(stack) && workloads.all(|w| wait::check_settled(state, w).is_break())
+    !is_deploying(app, stack) && workloads.all(|w| wait::check_settled(state, w).is_break())
 }
 
 pub(super) fn change_token(app: &App, state: &State, stack: &StackRecord) -> String {
@@ -149,7 +161,7 @@ pub(super) fn change_token(app: &App, state: &State, stack: &StackRecord) -> Str
         stack.version,
         stack.deleting,
         &stack.last_error,
-        app.pushes.is_deploying(stack),
+        is_deploying(app, stack),
     )
         .hash(&mut hasher);
     for workload in stack.services.values().filter_map(|id| state.workload(*id)) {

@@ -135,6 +135,9 @@ fn resolve(
                 let preview =
                     prism_controllers::preview(state, &revisions::spec_of(workload, target));
                 warnings.extend(preview.gap.into_iter().chain(preview.warnings));
+                warnings.extend(crate::api_instances::apps::rollback_warnings(
+                    state, workload, target,
+                ));
                 // The preview omits this warning for a stack's service.
                 if target.spec.service.stack.is_some() {
                     warnings.extend(state.replacement_warning(workload, Some(target.number)));

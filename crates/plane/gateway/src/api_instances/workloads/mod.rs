@@ -104,7 +104,11 @@ fn tagged_json(body: &impl serde::Serialize, workload: &WorkloadView) -> ApiResu
 }
 
 /// The view with the spec, if the caller may read it, and the scheduler's reason for a pending instance.
-async fn detailed_view(app: &App, request: &ApiRequest, id: WorkloadId) -> ApiResult<WorkloadView> {
+pub(crate) async fn detailed_view(
+    app: &App,
+    request: &ApiRequest,
+    id: WorkloadId,
+) -> ApiResult<WorkloadView> {
     let read = |s: &State| {
         live_view(app, s, id, prism_api::INLINE_ITEMS_MAX).zip(revisions::current_spec(s, id))
     };

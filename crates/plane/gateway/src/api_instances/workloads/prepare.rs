@@ -9,7 +9,7 @@ use prism_spec::{
 use prism_state::{
     Command, ExpectedVersion, Proposal, Reply, State, WorkloadCommand, WorkloadRecord,
 };
-use prism_types::{NodeId, Noun, Reason, TimeMs, Verb, WorkloadId};
+use prism_types::{Bytes, NodeId, Noun, Reason, TimeMs, Verb, WorkloadId};
 
 use super::{image, preconditions, revisions};
 use crate::api_data::admission::{AdmissionMode, AdmissionRequest, VolumeChange};
@@ -51,7 +51,7 @@ impl PreparedApply {
         }
     }
 
-    /// Admits a service of a stack. `new_secrets` has the versions that the stack is about to store.
+    /// Admits a workload of a stack or app. `new_secrets` has the versions that are about to be stored.
     pub(crate) async fn for_service(
         app: &App,
         request: &ApiRequest,
@@ -369,13 +369,21 @@ pub(crate) async fn parse(app: &App, request: &ApiRequest) -> ApiResult<Workload
     submit::apply_query_namespace(&visibility, namespace)?;
     let quota = |s: &State| {
         s.find_namespace(namespace.as_str(), &visibility)
-            .map(|record| record.quota.disk)
+            .map(|record| record.quota)
     };
     let quota = app.control.read(quota).await?;
-    if let Some(quota) = quota.filter(|_| instance.resources.disk.0 == 0 && instance.vm().is_none())
+    apply_quota(quota.memory.is_some(), quota.disk, instance);
+    Ok(spec)
+}
+
+/// Under a quota, an instance is charged for all that it may use.
+pub(crate) fn apply_quota(limits_memory: bool, disk: Option<Bytes>, instance: &mut InstanceSpec) {
+    if limits_memory {
+        instance.requests.memory = instance.requests.memory.max(instance.resources.memory);
+    }
+    if let Some(quota) = disk.filter(|_| instance.resources.disk.0 == 0 && instance.vm().is_none())
     {
         instance.resources.disk = sandbox_start::default_disk(quota, None, 0);
         instance.requests.disk = instance.resources.disk;
     }
-    Ok(spec)
 }

@@ -48,10 +48,11 @@ pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<
             .filter(|revision| last.is_none_or(|last| revision.number < last));
         Some((
             s.workload(id)?.clone(),
+            s.app_of(s.workload(id)?).cloned(),
             Vec::from_iter(older.take(limit + 1).cloned()),
         ))
     };
-    let (workload, revisions) = app
+    let (workload, owner, revisions) = app
         .control
         .read(read)
         .await
@@ -60,7 +61,13 @@ pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<
     let items: Vec<_> = revisions
         .iter()
         .enumerate()
-        .map(|(at, revision)| revision_view(&workload, revision, revisions.get(at + 1), shows_spec))
+        .map(|(at, revision)| {
+            let release = owner.as_ref().zip(revision.spec.written_image());
+            RevisionView {
+                commit: release.and_then(|(app, image)| app.release(image)?.commit.clone()),
+                ..revision_view(&workload, revision, revisions.get(at + 1), shows_spec)
+            }
+        })
         .collect();
     response::json(&list::page(items, limit, CURSOR_TAG, |item| {
         item.revision.to_string()
@@ -92,6 +99,7 @@ fn revision_view(
         failure: revision.failure.as_ref().map(failure_view),
         image: revision.spec.shown_image().map(str::to_owned),
         pinned_image: pinned_image(&revision.spec),
+        commit: None,
         changes: changes.collect(),
         spec: shows_spec.then(|| spec_of(workload, revision).to_request()),
     }

@@ -1,8 +1,13 @@
-//! `deploy`: from a directory to a URL.
+//! `deploy`: from a directory or repository to a URL. `env` changes the variables of the result.
 
+mod app;
 mod args;
-mod settings;
+mod change;
+mod compose;
+pub mod env;
+mod flags;
 mod source;
+mod target;
 mod url;
 
 use std::path::Path;
@@ -14,9 +19,10 @@ use crate::exit::{CliResult, Exit, Failure};
 use crate::output::{CliOutput, Format, Table};
 use crate::server::Server;
 use crate::verb::{stack, workload};
+pub use app::print_dockerfile;
 pub use args::DeployArgs;
 use args::{DeployBuildArgs, SettingArgs};
-pub use source::print_dockerfile;
+use target::DeployTarget;
 
 /// `prism.toml` is absent, because it configures `prismd`.
 const WORKLOAD_FILES: [&str; 6] = [
@@ -34,17 +40,16 @@ const WORKLOAD_FILES: [&str; 6] = [
 /// If the directory is not recognised, the build or rollout fails, or the URL does not answer.
 pub async fn run(args: &DeployArgs, server: &Server, out: &CliOutput) -> CliResult {
     let steps = out.without_documents();
-    let mut files = WORKLOAD_FILES
-        .into_iter()
-        .chain(prism_compose::DEFAULT_FILES);
-    let file = files.find(|file| args.dir.join(file).is_file());
-    let file = match file {
-        Some(_) if source::has_chosen_builder(args, server).await? => None,
-        file => file,
-    };
-    let workloads = match file {
+    let mut target = DeployTarget::of(args)?;
+    let app_server = target.connect(server).await?;
+    // Another workload of that name matters only if the directory turns out to be an app.
+    let found = target.look_up(&app_server).await;
+    let workloads = match spec_file(args, &target, out) {
         Some(file) => apply_file(file, args, server, &steps).await?,
-        None => vec![source::deploy(args, server, &steps).await?],
+        None => {
+            found?;
+            Box::pin(app::deploy(target, args, &app_server, &steps)).await?
+        }
     };
     let url = url::wait(&workloads, args.time_limit, server, out)
         .await
@@ -55,6 +60,30 @@ pub async fn run(args: &DeployArgs, server: &Server, out: &CliOutput) -> CliResu
         (_, url) => out.doc(&json!({"url": url, "workloads": workloads}), Table::fields)?,
     }
     Ok(Exit::Ok)
+}
+
+/// The workload or Compose file to apply as it is written. `None` if the source is an app's.
+fn spec_file(args: &DeployArgs, target: &DeployTarget, out: &CliOutput) -> Option<&'static str> {
+    let has_builder = match &args.settings.builder {
+        Some(builder) => builder != "auto",
+        None => !target.stored().get("build")["builder"].is_null(),
+    };
+    if args.git.is_some() || args.no_build || has_builder || target.file().is_some() {
+        return None;
+    }
+    let mut files = WORKLOAD_FILES
+        .into_iter()
+        .chain(prism_compose::DEFAULT_FILES);
+    let file = files.find(|file| args.dir.join(file).is_file())?;
+    if WORKLOAD_FILES.contains(&file) || !compose::has_only_databases(&args.dir) {
+        return Some(file);
+    }
+    if target.current.is_none() {
+        out.note(&format!(
+            "not used: {file}, which does not run this app; add its servers with --with, or run it with: prismctl stack up"
+        ));
+    }
+    None
 }
 
 async fn apply_file(

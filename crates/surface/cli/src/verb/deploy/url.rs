@@ -5,12 +5,13 @@ use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
 use prism_api::{PublishedPortView, RouteView, WorkloadView};
+use prism_app::WEB_PORTS;
 use prism_http::authority;
+use prism_spec::APP_ORIGIN_LABEL;
 use prism_types::{Backoff, Millis, Reason};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use super::settings::{ORIGIN_LABEL, WEB_PORTS};
 use crate::exit::Failure;
 use crate::output::CliOutput;
 use crate::server::Server;
@@ -171,7 +172,7 @@ pub(super) async fn wait(
         );
     }
     for view in workloads {
-        let is_generated = view.labels.contains_key(ORIGIN_LABEL);
+        let is_generated = view.labels.contains_key(APP_ORIGIN_LABEL);
         endpoints.extend(
             view.published
                 .iter()
@@ -211,6 +212,18 @@ pub(super) async fn wait(
             }
             Err(why) => out.note(&format!("{url} does not answer: {why}")),
         }
+    }
+    let has_no_port = |view: &WorkloadView| {
+        view.spec
+            .as_ref()
+            .is_some_and(|it| it["env"]["PORT"].is_null())
+    };
+    if workloads
+        .first()
+        .is_some_and(|it| it.labels.contains_key(APP_ORIGIN_LABEL) && has_no_port(it))
+    {
+        out.note("there is no URL, because the app has no web process");
+        return Ok(None);
     }
     out.note("there is no URL, because no route or published port serves HTTP to this machine; connect with: prismctl forward NAME PORT");
     Ok(None)

@@ -99,7 +99,7 @@ pub(super) async fn plan(
     out.doc(&json!(plan), || show::plan(&plan))
 }
 
-pub(super) async fn send<T>(
+pub(crate) async fn send<T>(
     request: impl AsyncFn() -> Result<T, ClientError>,
     limit: TimeLimit,
     out: &CliOutput,

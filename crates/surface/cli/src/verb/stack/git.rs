@@ -6,7 +6,7 @@ use std::path::Path;
 
 use prism_api::{GitRepository, StackBody};
 use prism_checkout::{DiskFiles, GitCheckout, GitRequest, GitUrl, split_reference};
-use prism_compose::{LoadOptions, ProjectFiles, clean_path};
+use prism_compose::{ComposeProject, LoadOptions, ProjectFiles, clean_path};
 use serde_json::json;
 
 use super::args::ProjectArgs;
@@ -120,8 +120,29 @@ pub(super) fn env_file_text(variables: &Variables) -> String {
     text
 }
 
-/// Parses env files by Compose's rules, as the `env_file` of a one-service project.
+/// Parses env files by Compose's rules.
 pub(super) fn read_env_files(paths: &[String], shell: &Variables) -> Result<Variables, Failure> {
+    load_env_files(paths, shell).map(|project| variables_of(&project))
+}
+
+/// Like [`read_env_files`], but refuses a `$NAME` that the files do not set, which would become empty.
+pub(crate) fn read_variables(paths: &[String]) -> Result<Variables, Failure> {
+    if paths.is_empty() {
+        return Ok(Variables::new());
+    }
+    if let Some(missing) = paths.iter().find(|path| !Path::new(path).exists()) {
+        return Err(Failure::file(format!("the env file {missing} does not exist")));
+    }
+    let project = load_env_files(paths, &Variables::new())?;
+    match project.warnings.first() {
+        Some(warning) => Err(Failure::invalid(warning.to_string())
+            .next("put a value that contains $ in single quotes")),
+        None => Ok(variables_of(&project)),
+    }
+}
+
+/// Loads the files as the `env_file` of a one-service project.
+fn load_env_files(paths: &[String], shell: &Variables) -> Result<ComposeProject, Failure> {
     const WRAPPER: &str = "--env-file";
     let (mut disk, mut files) = (DiskFiles::new("."), BTreeMap::new());
     for path in paths.iter().map(|path| clean_path(path)) {
@@ -138,11 +159,14 @@ pub(super) fn read_env_files(paths: &[String], shell: &Variables) -> Result<Vari
         ..LoadOptions::default()
     };
     options.env.remove("COMPOSE_ENV_FILES");
-    let project = prism_compose::load(&options, &mut files)?;
+    Ok(prism_compose::load(&options, &mut files)?)
+}
+
+fn variables_of(project: &ComposeProject) -> Variables {
     let entries = project
         .services()
         .flat_map(|(_, service)| service.entries_of("environment"));
-    Ok(entries
+    entries
         .filter_map(|(name, value)| Some((name.to_owned(), value.to_text()?)))
-        .collect())
+        .collect()
 }

@@ -4,7 +4,7 @@
 mod args;
 mod binds;
 mod build;
-mod change;
+pub(super) mod change;
 pub(super) mod deploy;
 mod directory;
 mod exec;
@@ -17,10 +17,12 @@ mod origin;
 mod project;
 mod request;
 mod service_order;
-mod show;
+pub(super) mod show;
 #[cfg(test)]
 mod tests;
 mod wait;
+
+pub(super) use git::read_variables;
 
 use prism_api::routes;
 

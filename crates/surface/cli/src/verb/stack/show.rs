@@ -152,6 +152,14 @@ pub(super) async fn webhook(name: &str, server: &Server, out: &CliOutput) -> Res
         .client()
         .call(routes::StackWebhookGet.at(name))
         .await?;
+    print_webhook(&webhook, server, out)
+}
+
+pub(crate) fn print_webhook(
+    webhook: &prism_api::StackWebhook,
+    server: &Server,
+    out: &CliOutput,
+) -> Result<(), Failure> {
     let url = format!(
         "{}{}",
         server.target().api.trim_end_matches('/'),

@@ -1,14 +1,16 @@
-//! Applies a workload for `prismctl deploy`.
+//! Applies and awaits workloads for `prismctl deploy` and `env`.
 
 use std::path::Path;
 
-use prism_api::{WorkloadView, routes};
+use prism_api::{WorkloadApplied, WorkloadView, routes};
 use prism_spec::WorkloadSpec;
 use prism_types::{Millis, Name};
 
 use super::apply::{self, ApplyArgs};
 use super::change::ChangeArgs;
 use super::file::{FileArgs, SpecSource, WorkloadFile};
+use super::verdict::WaitGoal;
+use super::wait::TimeLimit;
 use crate::exit::Failure;
 use crate::impact::DataLossArgs;
 use crate::output::CliOutput;
@@ -35,41 +37,6 @@ pub(crate) async fn file(
         }
     }
     let (file, server) = FileArgs::at(path).load(server).await?;
-    roll_out(&file, time_limit, loss, &server, out).await
-}
-
-/// Fails if the caller lacks a right that `spec` needs. Its image need not exist.
-pub(crate) async fn check_rights(spec: WorkloadSpec, server: &Server) -> Result<(), Failure> {
-    let source = SpecSource::inline(&spec.to_request());
-    WorkloadFile { spec, source }.check_rights(server).await
-}
-
-/// Applies a spec that has no file.
-pub(crate) async fn generated(
-    spec: WorkloadSpec,
-    time_limit: Option<Millis>,
-    loss: DataLossArgs,
-    server: &Server,
-    out: &CliOutput,
-) -> Result<WorkloadView, Failure> {
-    let source = SpecSource::inline(&spec.to_request());
-    roll_out(
-        &WorkloadFile { spec, source },
-        time_limit,
-        loss,
-        server,
-        out,
-    )
-    .await
-}
-
-async fn roll_out(
-    file: &WorkloadFile,
-    time_limit: Option<Millis>,
-    loss: DataLossArgs,
-    server: &Server,
-    out: &CliOutput,
-) -> Result<WorkloadView, Failure> {
     let change = ChangeArgs {
         if_match: None,
         detach: false,
@@ -80,9 +47,50 @@ async fn roll_out(
         change,
         loss,
     };
-    Box::pin(apply::send(&args, file, server, out)).await?;
-    server
-        .call(routes::WorkloadGet.at(file.spec.name.as_str()))
-        .await
-        .map_err(Failure::after_change)
+    Box::pin(apply::send(&args, &file, &server, out)).await?;
+    current(file.spec.name.as_str(), &server).await
+}
+
+/// Fails if the caller lacks a right that `spec` needs. Its image need not exist.
+pub(crate) async fn check_rights(spec: WorkloadSpec, server: &Server) -> Result<(), Failure> {
+    let source = SpecSource::inline(&spec.to_request());
+    WorkloadFile { spec, source }.check_rights(server).await
+}
+
+/// Waits for a change that the server has accepted, and reports it unless `is_quiet`.
+pub(crate) async fn finish(
+    mut applied: WorkloadApplied,
+    is_quiet: bool,
+    limit: TimeLimit,
+    server: &Server,
+    out: &CliOutput,
+) -> Result<WorkloadView, Failure> {
+    let name = applied.workload.name.clone();
+    let mut goal = WaitGoal::of(&applied);
+    goal.expects_listeners = true;
+    if is_quiet {
+        let waited =
+            super::rollout::wait(&mut applied.workload, goal, false, limit, server, out).await;
+        waited.map_err(Failure::after_change)?;
+    } else {
+        let verb = if applied.created {
+            "created"
+        } else {
+            "updated"
+        };
+        let change = ChangeArgs {
+            if_match: None,
+            detach: false,
+            time_limit: None,
+        };
+        change
+            .finish(applied, verb, goal, limit, server, out)
+            .await?;
+    }
+    current(&name, server).await
+}
+
+async fn current(name: &str, server: &Server) -> Result<WorkloadView, Failure> {
+    let view = server.call(routes::WorkloadGet.at(name)).await;
+    view.map_err(Failure::after_change)
 }

@@ -101,7 +101,7 @@ pub(crate) async fn upload_inputs(
 }
 
 /// `--namespace` overrides the file, which overrides the context.
-async fn select_namespace(namespace: &mut Name, server: &Server) -> Result<(), Failure> {
+pub(crate) async fn select_namespace(namespace: &mut Name, server: &Server) -> Result<(), Failure> {
     let target = server.target();
     if let Some(explicit) = &target.namespace
         && target.namespace_is_explicit

@@ -4,6 +4,7 @@ use prism_api::RevisionView;
 
 use crate::output::{Column, Table, human};
 use crate::server::now;
+use crate::verb::app::short_commit;
 
 pub(super) fn listing(items: Vec<RevisionView>) -> Table {
     let mut table = Table::new([
@@ -12,6 +13,7 @@ pub(super) fn listing(items: Vec<RevisionView>) -> Table {
         ("cause", Column::Whole),
         ("age", Column::Right),
         ("revision id", Column::Cut),
+        ("commit", Column::Whole),
         ("author", Column::Extra),
         ("image", Column::Extra),
         ("details", Column::Cut),
@@ -24,6 +26,7 @@ pub(super) fn listing(items: Vec<RevisionView>) -> Table {
             revision.cause.to_string(),
             human::age(revision.created, now()),
             revision.revision_id.unwrap_or_default(),
+            revision.commit.as_deref().map(short_commit).unwrap_or_default(),
             revision.author.unwrap_or_default(),
             revision.image.unwrap_or_default(),
             details,

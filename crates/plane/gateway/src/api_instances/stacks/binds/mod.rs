@@ -163,7 +163,7 @@ pub(crate) async fn locate_binds(
     }
     let rights = app
         .control
-        .read(|s| LoadTask::rights_of(s, request, &key))
+        .read(|s| super::background::rights_of(s, request, &key))
         .await;
     let task = LoadTask::new(app, request, &key, &body, rights);
     let mut options = app.control.read(|s| load::options(s, &task)).await?;

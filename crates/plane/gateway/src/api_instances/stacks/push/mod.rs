@@ -1,7 +1,8 @@
-//! Handlers for `/stacks/{name}/webhook`: push to deploy.
+//! Handlers for `/stacks/{name}/webhook` and `/apps/{name}/webhook`: push to deploy.
 
 pub(crate) mod delivery;
 pub(crate) mod queue;
+pub(crate) mod target;
 
 use std::sync::Arc;
 
@@ -10,8 +11,8 @@ use axum::http::Response;
 use prism_api::{PREFIX, PushReceipt, StackWebhook};
 use prism_types::Reason;
 pub(crate) use queue::{PushQueue, resume_pushes};
+pub(crate) use target::{GitTarget, is_push};
 
-use super::StackKey;
 use super::secrets::{SavedRequest, webhook_secret};
 use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
@@ -19,12 +20,14 @@ use crate::handler::api_request::ApiRequest;
 use crate::handler::response;
 
 pub(crate) async fn webhook(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
-    let key = StackKey::of(app, request).await?;
-    let secret = webhook_secret(app, &key).await?;
+    let target = GitTarget::of(app, request).await?;
+    let (secret, key) = (webhook_secret(app, &target).await?, target.key());
     response::json(&StackWebhook {
         path: format!(
-            "{PREFIX}/stacks/{}/webhook?namespace={}",
-            key.name, key.namespace
+            "{PREFIX}/{}s/{}/webhook?namespace={}",
+            target.noun(),
+            key.name,
+            key.namespace
         ),
         secret: String::from_utf8_lossy(&secret).into_owned(),
     })
@@ -36,10 +39,10 @@ pub(crate) async fn receive_push(
     request: &ApiRequest,
 ) -> ApiResult<Response<Body>> {
     // One error for every cause, which hides the names of stacks and namespaces.
-    let key = authenticate(app, request).await.ok_or_else(|| {
-        ApiError::new(Reason::Unauthenticated, "the request is not signed with the secret of a stack from Git; check the webhook's URL and secret")
+    let target = authenticate(app, request).await.ok_or_else(|| {
+        ApiError::new(Reason::Unauthenticated, "the request is not signed with the secret of a stack or app from Git; check the webhook's URL and secret")
     })?;
-    let saved = SavedRequest::read(app, &key).await?;
+    let saved = SavedRequest::<serde_json::Value>::read(app, &target).await?;
     let ignored = delivery::reason_to_ignore(
         &request.headers,
         &request.body,
@@ -47,7 +50,7 @@ pub(crate) async fn receive_push(
     )?;
     let queued = ignored.is_none();
     if queued {
-        queue::enqueue(app, key, request).await?;
+        queue::enqueue(app, target, request).await?;
     }
     response::json(&PushReceipt {
         queued,
@@ -55,8 +58,8 @@ pub(crate) async fn receive_push(
     })
 }
 
-async fn authenticate(app: &App, request: &ApiRequest) -> Option<StackKey> {
-    let key = StackKey::of(app, request).await.ok()?;
-    let secret = webhook_secret(app, &key).await.ok()?;
-    delivery::is_authentic(&request.headers, &request.body, &secret).then_some(key)
+async fn authenticate(app: &App, request: &ApiRequest) -> Option<GitTarget> {
+    let target = GitTarget::of(app, request).await.ok()?;
+    let secret = webhook_secret(app, &target).await.ok()?;
+    delivery::is_authentic(&request.headers, &request.body, &secret).then_some(target)
 }

@@ -1,18 +1,19 @@
-//! Runs one redeploy per stack at a time. Pushes that arrive meanwhile share the next one.
-//! An empty internal secret marks each stack with an unfinished push, for the next leader.
+//! Runs one redeploy per stack or app at a time. Pushes that arrive meanwhile share the next one.
+//! An empty internal secret marks each one with an unfinished push, for the next leader.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use prism_api::{Op, Route};
-use prism_state::{AccessCommand, Command, SecretRecord, StackCommand, StackRecord, State};
+use prism_state::{AccessCommand, Command, SecretRecord, State};
 use prism_types::Reason;
 use tokio::sync::OwnedMutexGuard;
 
+use super::GitTarget;
+use crate::api_instances::apps;
+use crate::api_instances::stacks::apply;
 use crate::api_instances::stacks::secrets::SavedRequest;
-use crate::api_instances::stacks::{StackKey, apply};
 use crate::app::{App, run_to_completion};
 use crate::handler::api_error::ApiResult;
 use crate::handler::api_request::ApiRequest;
@@ -20,7 +21,6 @@ use crate::middleware::{auth, pipeline};
 
 /// Seconds before each further attempt after a temporary error. Senders do not deliver again.
 const RETRY_PAUSES: [u64; 5] = [1, 5, 15, 60, 180];
-const MARKER_PREFIX: &str = ".push.";
 
 /// The delivery that the audit event names.
 #[derive(Debug, Default)]
@@ -29,57 +29,58 @@ pub struct PushOrigin {
     request_id: String,
 }
 
-/// The stacks that are being redeployed, each with its latest waiting push.
+/// The stacks and apps that are being redeployed, each with its latest waiting push.
 #[derive(Debug, Default)]
-pub struct PushQueue(Mutex<BTreeMap<StackKey, Option<PushOrigin>>>);
+pub struct PushQueue(Mutex<BTreeMap<GitTarget, Option<PushOrigin>>>);
 
 impl PushQueue {
-    pub(crate) fn is_deploying(&self, stack: &StackRecord) -> bool {
-        self.0.lock().contains_key(&StackKey {
-            namespace: stack.namespace.clone(),
-            name: stack.name.clone(),
-        })
+    pub(crate) fn is_deploying(&self, target: &GitTarget) -> bool {
+        self.0.lock().contains_key(target)
     }
 
-    /// Returns whether the stack needs a task.
-    pub fn add(&self, key: &StackKey, origin: PushOrigin) -> bool {
-        self.0.lock().insert(key.clone(), Some(origin)).is_none()
+    /// Returns whether the target needs a task.
+    pub fn add(&self, target: &GitTarget, origin: PushOrigin) -> bool {
+        self.0.lock().insert(target.clone(), Some(origin)).is_none()
     }
 
-    /// After `None`, the stack's task must end.
-    pub fn take(&self, key: &StackKey) -> Option<PushOrigin> {
+    /// After `None`, the target's task must end.
+    pub fn take(&self, target: &GitTarget) -> Option<PushOrigin> {
         let mut all = self.0.lock();
-        let next = all.get_mut(key)?.take();
+        let next = all.get_mut(target)?.take();
         if next.is_none() {
-            all.remove(key);
+            all.remove(target);
         }
         next
     }
 }
 
-fn marker_name(key: &StackKey) -> String {
-    format!("{MARKER_PREFIX}{}", key.name)
-}
-
 /// Keeps a finishing redeploy from removing the marker of a new push.
-async fn lock_marker(app: &App, key: &StackKey) -> OwnedMutexGuard<()> {
+async fn lock_marker(app: &App, target: &GitTarget) -> OwnedMutexGuard<()> {
     app.locks
-        .turn(format!("push {} {}", key.namespace, key.name))
+        .turn(format!(
+            "push {} {}",
+            target.key().namespace,
+            target.marker()
+        ))
         .await
 }
 
 /// Returns once the push is stored.
-pub(super) async fn enqueue(app: &Arc<App>, key: StackKey, request: &ApiRequest) -> ApiResult<()> {
+pub(super) async fn enqueue(
+    app: &Arc<App>,
+    target: GitTarget,
+    request: &ApiRequest,
+) -> ApiResult<()> {
     let origin = PushOrigin {
         from: request.from.clone(),
         request_id: request.request_id.clone(),
     };
     let app = app.clone();
     run_to_completion(async move {
-        let _lock = lock_marker(&app, &key).await;
+        let _lock = lock_marker(&app, &target).await;
         let marker = SecretRecord {
-            namespace: key.namespace.clone(),
-            name: marker_name(&key),
+            namespace: target.key().namespace.clone(),
+            name: target.marker(),
             sealed: Vec::new(),
             updated: app.control.now(),
             vault: None,
@@ -87,7 +88,7 @@ pub(super) async fn enqueue(app: &Arc<App>, key: StackKey, request: &ApiRequest)
         app.control
             .propose(Command::Access(AccessCommand::SetSecret(marker)), None)
             .await?;
-        start(&app, key, origin);
+        start(&app, target, origin);
         Ok(())
     })
     .await
@@ -95,62 +96,47 @@ pub(super) async fn enqueue(app: &Arc<App>, key: StackKey, request: &ApiRequest)
 
 /// Deploys the pushes that an earlier leader accepted and did not finish.
 pub(crate) async fn resume_pushes(app: &Arc<App>) {
-    let marked = |s: &State| -> Vec<StackKey> {
-        let keys = s.secrets().filter_map(|secret| {
-            Some(StackKey {
-                name: secret.name.strip_prefix(MARKER_PREFIX)?.parse().ok()?,
-                namespace: secret.namespace.clone(),
-            })
-        });
-        keys.collect()
-    };
-    for key in app.control.read(marked).await {
-        start(app, key, PushOrigin::default());
+    let marked = |s: &State| Vec::from_iter(s.secrets().filter_map(GitTarget::of_marker));
+    for target in app.control.read(marked).await {
+        start(app, target, PushOrigin::default());
     }
 }
 
-fn start(app: &Arc<App>, key: StackKey, origin: PushOrigin) {
-    if app.pushes.add(&key, origin) {
-        let work = deploy_queued(app.clone(), key);
+fn start(app: &Arc<App>, target: GitTarget, origin: PushOrigin) {
+    if app.pushes.add(&target, origin) {
+        let work = deploy_queued(app.clone(), target);
         prism_spawn::task(app.stop.clone().run_until_cancelled_owned(work));
     }
 }
 
-async fn deploy_queued(app: Arc<App>, key: StackKey) {
+async fn deploy_queued(app: Arc<App>, target: GitTarget) {
     let mut is_finished = false;
     loop {
-        let lock = lock_marker(&app, &key).await;
-        let Some(origin) = app.pushes.take(&key) else {
+        let lock = lock_marker(&app, &target).await;
+        let Some(origin) = app.pushes.take(&target) else {
             if is_finished && !app.stop.is_cancelled() {
                 let remove = Command::Access(AccessCommand::RemoveSecret(
-                    key.namespace.clone(),
-                    marker_name(&key),
+                    target.key().namespace.clone(),
+                    target.marker(),
                 ));
                 let _next_leader_repeats_it = app.control.propose(remove, None).await;
             }
             return;
         };
         drop(lock);
-        is_finished = deploy_with_retries(&app, &key, &origin).await;
+        is_finished = deploy_with_retries(&app, &target, &origin).await;
     }
 }
 
-/// Returns whether the push was deployed, its failure was recorded, or its stack is gone.
-async fn deploy_with_retries(app: &Arc<App>, key: &StackKey, origin: &PushOrigin) -> bool {
+/// Returns whether the push was deployed, its failure was recorded, or its target is gone.
+async fn deploy_with_retries(app: &Arc<App>, target: &GitTarget, origin: &PushOrigin) -> bool {
     let mut pauses = RETRY_PAUSES.into_iter();
-    while let Err(error) = deploy_as_author(app, key, origin).await {
-        let (StackKey { namespace, name }, message) = (key.clone(), error.rejection.message);
-        tracing::warn!(%namespace, stack = %name, error = %message, "a push was not deployed");
+    while let Err(error) = deploy_as_author(app, target, origin).await {
+        let (key, message) = (target.key(), error.rejection.message);
+        tracing::warn!(namespace = %key.namespace, name = %key.name, error = %message, "a push was not deployed");
         let recorded = app
             .control
-            .propose(
-                Command::Stack(StackCommand::RecordError {
-                    namespace,
-                    name,
-                    message,
-                }),
-                None,
-            )
+            .propose(target.record_error(message), None)
             .await;
         if let Err(why) = recorded {
             return why.reason == Reason::NotFound;
@@ -163,10 +149,14 @@ async fn deploy_with_retries(app: &Arc<App>, key: &StackKey, origin: &PushOrigin
     true
 }
 
-async fn deploy_as_author(app: &Arc<App>, key: &StackKey, origin: &PushOrigin) -> ApiResult<()> {
-    let route = Route::of(Op::StackRedeploy);
+async fn deploy_as_author(
+    app: &Arc<App>,
+    target: &GitTarget,
+    origin: &PushOrigin,
+) -> ApiResult<()> {
+    let (route, push_route) = target.routes();
     pipeline::check_disk_space(app, route)?;
-    let saved = SavedRequest::read(app, key).await?;
+    let saved = SavedRequest::<serde_json::Value>::read(app, target).await?;
     let caller = auth::reauthorize(
         &app.control,
         saved.author,
@@ -174,16 +164,17 @@ async fn deploy_as_author(app: &Arc<App>, key: &StackKey, origin: &PushOrigin) -
         route,
     )
     .await;
-    let caller = caller.and_then(|caller| caller.in_namespace(&key.namespace, route));
+    let caller = caller.and_then(|caller| caller.in_namespace(&target.key().namespace, route));
     let caller = caller.map_err(|mut error| {
         error.rejection.message = format!(
-            "a push needs the rights of the last `prismctl stack up`, so run that again: {}",
+            "a push needs the rights of the last `{}`, so run that again: {}",
+            target.command(),
             error.rejection.message
         );
         error
     })?;
     let request = ApiRequest {
-        route: Route::of(Op::StackPush),
+        route: push_route,
         params: Vec::new(),
         query: Default::default(),
         body: Default::default(),
@@ -196,7 +187,15 @@ async fn deploy_as_author(app: &Arc<App>, key: &StackKey, origin: &PushOrigin) -
         legacy_digest: None,
         headers: Default::default(),
     };
-    apply::deploy(app, request, key.clone(), saved.body)
-        .await
-        .map(drop)
+    let unreadable = crate::api_instances::stacks::internal;
+    match target.clone() {
+        GitTarget::Stack(key) => {
+            let body = serde_json::from_value(saved.body).map_err(unreadable)?;
+            apply::deploy(app, request, key, body).await.map(drop)
+        }
+        GitTarget::App(key) => {
+            let body = serde_json::from_value(saved.body).map_err(unreadable)?;
+            apps::deploy(app, request, key, body).await.map(drop)
+        }
+    }
 }

@@ -1,0 +1,54 @@
+//! Turns the paths in `volumes` into managed volumes.
+
+use prism_spec::{NamedVolume, SpecError, WorkloadSpec};
+use prism_types::{Bytes, Name};
+use serde_json::{Value, json};
+
+use crate::invalid;
+
+/// A request cannot say "no limit", so the parser gets this size, which [`lift_limits`] then removes.
+const UNLIMITED: Bytes = Bytes(u64::MAX >> 2);
+
+/// Existing data is found by this name, so it must not change. Its hash keeps similar paths apart.
+fn volume_name(app: &Name, purpose: &str) -> Name {
+    prism_stack::stack_name(&format!("{app}:{purpose}"))
+}
+
+/// The entry of a managed volume that the app owns.
+pub(crate) fn managed(app: &Name, purpose: &str, at: &str) -> Value {
+    json!({"name": volume_name(app, purpose), "at": at, "size": UNLIMITED, "keep": true})
+}
+
+/// Expands `PATH` and `{at: PATH}`. Other entries have their meaning in a workload file.
+pub(crate) fn expand(app: &Name, entry: Value) -> Result<Value, SpecError> {
+    let is_managed = entry["name"].is_null() && entry["path"].is_null();
+    let path = entry
+        .as_str()
+        .filter(|it| !it.contains(':'))
+        .or(entry["at"].as_str());
+    let Some(path) = path.filter(|_| is_managed) else {
+        return Ok(entry);
+    };
+    if !path.starts_with('/') {
+        let message =
+            format!("expected an absolute path inside the app, such as /data, found {path:?}");
+        return Err(invalid("volumes", message));
+    }
+    let parts = Vec::from_iter(path.split('/').filter(|it| !matches!(*it, "" | ".")));
+    let at = format!("/{}", parts.join("/"));
+    let mut volume = managed(app, &at, &at);
+    for (key, value) in entry.as_object().into_iter().flatten() {
+        volume[key] = value.clone();
+    }
+    Ok(volume)
+}
+
+pub(crate) fn lift_limits(spec: &mut WorkloadSpec) {
+    let volumes = &mut std::sync::Arc::make_mut(&mut spec.instance)
+        .attached
+        .volumes;
+    let is_unlimited = |it: &&mut NamedVolume| it.size == Some(UNLIMITED);
+    for volume in volumes.iter_mut().filter(is_unlimited) {
+        volume.size = Some(Bytes(0));
+    }
+}

@@ -1,0 +1,55 @@
+//! Workloads that `prismctl deploy` created before apps had records.
+
+use std::collections::BTreeSet;
+
+use serde_json::json;
+
+use super::*;
+
+/// A workload as `ccc7a3d85` deployed it, with these additional fields.
+fn released(fields: Value) -> WorkloadSpec {
+    let mut request = AppSettings::of(json!({
+        "workload": "shop", "image": "shop:1", "env": {"PORT": "3000"}, "labels": {"deploy/origin": "here"},
+        "resources": {"memory": "512Mi"}, "update": {"min_healthy": "250ms"},
+    }));
+    request.apply(&AppSettings::of(fields));
+    prism_spec::parse_workload_request(String::from(request).as_bytes(), &BTreeSet::new()).unwrap()
+}
+
+fn adopt(spec: &WorkloadSpec) -> Value {
+    AppSettings::of_workload(spec, &BTreeSet::new()).to_value()
+}
+
+#[test]
+fn an_adopted_app_produces_the_same_workload() {
+    for fields in [
+        json!({"publish": "0.0.0.0:0:3000"}),
+        json!({}),
+        json!({
+            "routes": [{"host": "a.example", "port": 3000, "tls": "auto"}], "env": {"A": "1"}, "secrets": ["key"],
+            "network": "internet", "resources": {"cpu": 2, "memory": "256Mi"}, "command": ["sh", "-c", "exec serve"],
+            "health": {"http": "/", "port": 3000}, "volumes": [{"name": "data", "at": "/data"}],
+        }),
+    ] {
+        let spec = released(fields);
+        let again = translate(&adopt(&spec), &AppRelease::of_workload(&spec)).unwrap();
+        assert_eq!(again[0].1, spec);
+    }
+}
+
+#[test]
+fn labels_become_settings() {
+    let spec = released(json!({
+        "labels": {"deploy/image": "host", "deploy/port": "3000", "deploy/release": "Procfile", "team": "a"},
+        "update": {"before": "migrate"}, "publish": "9000:3000",
+    }));
+    let expected = json!({
+        "build": {"image": "host"}, "port": 3000, "labels": {"team": "a"},
+        "resources": {"memory": "512Mi"}, "publish": ["127.0.0.1:9000:PORT"],
+    });
+    assert_eq!(adopt(&spec), expected);
+    assert_eq!(
+        AppRelease::of_workload(&spec).release_command.as_deref(),
+        Some("migrate")
+    );
+}

@@ -1,0 +1,228 @@
+//! Tests the routes for apps, and the workload routes that act on a whole app, with a fake node.
+
+use std::path::Path;
+
+use super::stacks::{commit_all, push_request};
+use super::*;
+
+const APP: &str = "/api/v1/apps/web";
+
+/// Commits a version of an app that builds without a `RUN` step.
+pub fn commit_version(repository: &Path, version: &str) {
+    let dockerfile = format!("FROM scratch\nENV VERSION={version}\nCMD [\"serve\"]\n");
+    std::fs::write(repository.join("Dockerfile"), dockerfile).unwrap();
+    commit_all(repository);
+}
+
+fn release(image: &str) -> Value {
+    json!({"image": image, "commit": image.replace(':', "-"), "processes": {"worker": "work"}})
+}
+
+impl TestClient {
+    async fn put_app(&self, mut body: Value) -> HttpResponse {
+        body["settings"]["update"] = json!({"min_healthy": "1ms"});
+        body["settings"]["command"] = json!("serve");
+        body["settings"]["port"] = json!("none");
+        self.send(Request::put(APP, body.to_string())).await
+    }
+
+    async fn change_app(&self, body: Value) -> Value {
+        let applied = self.put_app(body).await.ok().json();
+        for member in applied["workloads"].as_array().unwrap() {
+            let name = member["workload"]["name"].as_str().unwrap();
+            self.json(&format!("workloads/{name}?wait=20s")).await;
+        }
+        applied
+    }
+
+    /// Deploys `web:1` and `web:2`, and rolls back.
+    async fn rolled_back() -> Self {
+        let client = Self::admin().await;
+        for image in ["web:1", "web:2"] {
+            client
+                .change_app(
+                    json!({"release": release(image), "settings": {"env": {"FROM": image}}}),
+                )
+                .await;
+        }
+        client.run_action("rollback", "").await;
+        client
+    }
+
+    async fn image_of(&self, workload: &str) -> Value {
+        self.json(&format!("workloads/{workload}")).await["image"].clone()
+    }
+}
+
+#[tokio::test]
+async fn a_rollback_takes_every_process_back_and_leaves_the_settings() {
+    let client = TestClient::rolled_back().await;
+    assert_eq!(client.image_of("web-worker").await, "web:1");
+    let app = client.json("apps/web").await;
+    assert_eq!(app["commit"], "web-1");
+    assert_eq!(app["settings"]["env"]["FROM"], "web:2");
+}
+
+#[tokio::test]
+async fn a_change_of_settings_keeps_the_running_image() {
+    let client = TestClient::rolled_back().await;
+    let applied = client
+        .change_app(json!({"settings": {"env": {"A": "1"}}}))
+        .await;
+    assert_eq!(applied["changed_settings"], json!(["env.A"]));
+    for name in ["web", "web-worker"] {
+        let spec = &client.json(&format!("workloads/{name}")).await["spec"];
+        assert_eq!(
+            (&spec["image"], &spec["env"]["A"]),
+            (&json!("web:1"), &json!("1"))
+        );
+    }
+}
+
+#[tokio::test]
+async fn rolled_back_code_returns_only_by_itself() {
+    let client = TestClient::rolled_back().await;
+    let edit = json!({"release": release("web:2"), "settings": {"env": {"A": "1"}}});
+    client.put_app(edit).await.error(409);
+    assert_eq!(client.image_of("web").await, "web:1");
+    client
+        .change_app(json!({"release": release("web:2")}))
+        .await;
+    assert_eq!(client.image_of("web").await, "web:2");
+}
+
+#[tokio::test]
+async fn the_history_has_each_commit() {
+    let history = TestClient::rolled_back()
+        .await
+        .json("workloads/web/revisions")
+        .await;
+    let commits = history["items"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|it| &it["commit"]);
+    assert_eq!(Vec::from_iter(commits), ["web-2", "web-1"]);
+}
+
+#[tokio::test]
+async fn a_process_that_leaves_the_source_is_removed() {
+    let client = TestClient::admin().await;
+    client
+        .change_app(json!({"release": release("web:1")}))
+        .await;
+    let applied = client
+        .change_app(json!({"release": {"image": "web:2"}}))
+        .await;
+    assert_eq!(applied["app"]["workloads"].as_array().unwrap().len(), 1);
+    client
+        .server
+        .wait_until(|c| async move { c.read(|s| s.workloads().count() == 1).await })
+        .await;
+}
+
+#[tokio::test]
+async fn an_app_never_takes_over_another_workload() {
+    let client = TestClient::admin().await;
+    let other = json!({"workload": "web-worker", "command": ["serve"]});
+    client
+        .send(Request::put(
+            "/api/v1/workloads/web-worker",
+            other.to_string(),
+        ))
+        .await
+        .ok();
+    client
+        .put_app(json!({"release": release("web:1")}))
+        .await
+        .error(409);
+    client.get("workloads/web").await.error(404);
+}
+
+#[tokio::test]
+async fn deleting_the_main_workload_deletes_the_app() {
+    let client = TestClient::admin().await;
+    client
+        .change_app(json!({"release": release("web:1")}))
+        .await;
+    client.send(Request::new("DELETE", WEB)).await.ok();
+    client.get("apps/web").await.error(404);
+    client
+        .server
+        .wait_until(|c| async move { c.read(|s| s.workloads().count() == 0).await })
+        .await;
+}
+
+#[tokio::test]
+async fn direct_changes_to_the_main_workload_survive_the_next_deploy() {
+    let client = TestClient::admin().await;
+    client
+        .change_app(json!({"release": release("web:1"), "settings": {"replicas": 1}}))
+        .await;
+    let mut spec = client.json("workloads/web").await["spec"].clone();
+    spec["env"]["BY_HAND"] = json!("yes");
+    client.send(Request::put(WEB, spec.to_string())).await.ok();
+    client.run_action("scale", r#"{"replicas": 2}"#).await;
+    client
+        .change_app(json!({"release": release("web:2")}))
+        .await;
+    let spec = &client.json("workloads/web").await["spec"];
+    assert_eq!(
+        (&spec["env"]["BY_HAND"], &spec["replicas"]),
+        (&json!("yes"), &json!(2))
+    );
+}
+
+#[tokio::test]
+async fn an_add_on_keeps_its_password_and_image_through_deploys() {
+    let client = TestClient::admin().await;
+    let body =
+        |image: &str| json!({"release": release(image), "settings": {"with": {"redis": true}}});
+    client.put_app(body("web:1")).await.ok();
+    *client.server.node.data.digest.lock().unwrap() += 1;
+    let applied = client.put_app(body("web:2")).await.ok().json();
+    let first = &applied["workloads"][0];
+    assert_eq!(
+        (&first["workload"]["name"], &first["changed"]),
+        (&json!("web-redis"), &json!(false))
+    );
+}
+
+#[tokio::test]
+async fn viewers_do_not_see_the_settings() {
+    let mut client = TestClient::admin().await;
+    client
+        .change_app(json!({"release": release("web:1"), "file": {"env": {"KEY": "hunter2"}}}))
+        .await;
+    client.token = client.server.token(Role::Viewer).await;
+    let list = client.json("apps").await;
+    assert_eq!(list["items"].as_array().unwrap().len(), 1);
+    assert!(!list.to_string().contains("hunter2"), "{list}");
+}
+
+async fn push(client: &TestClient) -> Value {
+    let hook = client.json("apps/web/webhook").await;
+    assert_eq!(client.server.send(push_request(&hook)).await.status, 202);
+    let is_done = |_| async { client.json("apps/web").await["deploying"] == false };
+    client.server.wait_until(is_done).await;
+    client.json("apps/web").await
+}
+
+#[tokio::test]
+async fn a_push_deploys_new_code_but_not_code_that_was_rolled_back() {
+    let (client, repository) = (TestClient::admin().await, tempfile::tempdir().unwrap());
+    *client.server.node.data.has_trees.lock().unwrap() = true;
+    commit_version(repository.path(), "1");
+    let body = json!({"git": {"url": repository.path()}, "settings": {"env": {"A": "1"}}});
+    let first = client.put_app(body).await.ok().json()["app"]["commit"].clone();
+    client.put_app(json!({"settings": {"env": {"A": "2"}}})).await.ok();
+    commit_version(repository.path(), "2");
+    let pushed = push(&client).await;
+    assert_ne!(pushed["commit"], first, "{pushed}");
+    assert_eq!(pushed["settings"]["env"]["A"], "2");
+    // The fake node does not run built images, so no revision has completed.
+    client.send(post_web("rollback", r#"{"revision": 1}"#)).await.ok();
+    let repeated = push(&client).await;
+    assert_eq!(repeated["commit"], first);
+    assert!(repeated["last_error"].is_string());
+}

@@ -1,0 +1,138 @@
+//! Deploys an app from a directory or repository, or changes only its settings.
+
+use prism_api::{AppBody, GitRepository, WorkloadView};
+use prism_app::{AppDefinition, BuildSettings};
+use prism_spec::AppSettings;
+
+use super::DeployArgs;
+use super::change::AppChange;
+use super::flags::SettingsPatch;
+use super::source::SourceBuild;
+use super::target::{DeployTarget, repository_url};
+use crate::exit::{CliResult, Exit, Failure};
+use crate::output::CliOutput;
+use crate::server::Server;
+use crate::verb::workload;
+
+fn patch(current: &AppSettings, args: &DeployArgs) -> Result<AppSettings, Failure> {
+    let mut patch = SettingsPatch::new(current);
+    patch.add_settings(&args.settings)?;
+    patch.add_build_options(&args.build);
+    Ok(patch.finish())
+}
+
+/// The flags' patch on top of the directory's file.
+fn patch_over_file(target: &DeployTarget, args: &DeployArgs) -> Result<AppSettings, Failure> {
+    patch(&target.settings(&AppSettings::default()), args)
+}
+
+fn prepare(
+    target: &DeployTarget,
+    args: &DeployArgs,
+) -> Result<(AppSettings, SourceBuild), Failure> {
+    let settings = target.settings(&patch_over_file(target, args)?);
+    let build = BuildSettings::read(&settings).map_err(|e| target.locate(e))?;
+    Ok((settings, SourceBuild::new(&target.name, &build, args)?))
+}
+
+/// Prints the Dockerfile that a first deploy would build.
+///
+/// # Errors
+/// If the directory is not recognised.
+pub fn print_dockerfile(args: &DeployArgs, out: &CliOutput) -> CliResult {
+    let (_, source) = prepare(&DeployTarget::of(args)?, args)?;
+    out.print_remote(source.build.body()?.dockerfile.as_bytes())?;
+    Ok(Exit::Ok)
+}
+
+async fn build_directory(
+    target: &mut DeployTarget,
+    args: &DeployArgs,
+    server: &Server,
+    out: &CliOutput,
+) -> Result<AppBody, Failure> {
+    if let Some(file) = target.file() {
+        out.note(&format!("using {}", file.name));
+    }
+    let (settings, source) = prepare(target, args)?;
+    // Report an invalid setting or a missing right before the build.
+    let draft = AppDefinition {
+        name: &target.name,
+        namespace: server.target().namespace.as_ref().unwrap_or(&target.name),
+        settings: &settings,
+        release: &source.draft(),
+        origin: &target.origin,
+        is_private: super::url::is_local(server),
+    };
+    let workloads = draft.workloads().map_err(|e| target.locate(e))?;
+    let mut main = workloads
+        .into_iter()
+        .map(|it| it.1)
+        .filter(|it| it.name == target.name);
+    if let Some(spec) = main.next() {
+        Box::pin(workload::deploy::check_rights(spec, server)).await?;
+    }
+    let release = Box::pin(source.run(server)).await?;
+    // The lists that the flags extend may have changed during the build.
+    target.look_up(server).await?;
+    Ok(AppBody {
+        settings: Some(patch_over_file(target, args)?.to_value()),
+        file: target.file().map(|it| it.content.settings.to_value()),
+        release: Some(release.into()),
+        ..AppBody::default()
+    })
+}
+
+/// Returns the app's workloads once they are ready, with the main one first.
+pub(super) async fn deploy(
+    mut target: DeployTarget,
+    args: &DeployArgs,
+    server: &Server,
+    out: &CliOutput,
+) -> Result<Vec<WorkloadView>, Failure> {
+    let mut body = if args.git.is_none() && !args.no_build {
+        build_directory(&mut target, args, server, out).await?
+    } else {
+        let repository = args.git.as_deref().map(repository_url);
+        AppBody {
+            settings: Some(patch(&target.stored(), args)?.to_value()),
+            git: repository.map(|(url, reference)| GitRepository {
+                url,
+                reference,
+                ..GitRepository::default()
+            }),
+            ..AppBody::default()
+        }
+    };
+    (body.origin, body.private) = (
+        Some(target.origin.clone()),
+        Some(super::url::is_local(server)),
+    );
+    let change = AppChange {
+        name: &target.name,
+        time_limit: args.time_limit,
+        loss: args.loss,
+    };
+    let applied = change.send(&body, server, out).await?;
+    let before = target.current.as_ref();
+    if applied.app.git.is_some() && before.is_none_or(|it| it.git.is_none()) {
+        out.note(&format!(
+            "to deploy on every push, see: prismctl app get {} --webhook",
+            target.name
+        ));
+    }
+    let has_public_port = |all: &[WorkloadView]| {
+        let mut ports = all.iter().flat_map(|it| &it.published);
+        ports.any(|port| {
+            port.address
+                .parse()
+                .is_ok_and(|ip: std::net::IpAddr| !ip.is_loopback())
+        })
+    };
+    if has_public_port(&applied.app.workloads)
+        && before.is_none_or(|it| !has_public_port(&it.workloads))
+    {
+        out.note("everyone who can reach a node can open this port; to keep it private, pass --publish 127.0.0.1:0");
+    }
+    change.wait(applied, server, out).await
+}

@@ -1,0 +1,96 @@
+//! Sends a change to an app, and waits for the rollout of each of its workloads.
+
+use std::time::Duration;
+
+use prism_api::{AppApplied, AppBody, WorkloadView, routes};
+use prism_types::{Millis, Name, Reason};
+
+use crate::exit::Failure;
+use crate::impact::DataLossArgs;
+use crate::output::CliOutput;
+use crate::server::Server;
+use crate::verb::workload::wait::TimeLimit;
+use crate::verb::{stack, workload};
+
+/// Time for the server to resolve the images of add-ons.
+const RESOLVE_WAIT: Duration = Duration::from_secs(30);
+
+pub(super) struct AppChange<'a> {
+    pub(super) name: &'a Name,
+    pub(super) time_limit: Option<Millis>,
+    pub(super) loss: DataLossArgs,
+}
+
+impl AppChange<'_> {
+    pub(super) async fn send(
+        &self,
+        body: &AppBody,
+        server: &Server,
+        out: &CliOutput,
+    ) -> Result<AppApplied, Failure> {
+        let request = routes::AppApply
+            .at(self.name.as_str())
+            .json(body)
+            .query("fit", true);
+        let request = request
+            .flag("accept_data_loss", self.loss.is_set())
+            .extra_timeout(RESOLVE_WAIT);
+        let call = async || server.client().call(request.clone()).await;
+        let applied = match stack::change::send(call, TimeLimit::start(self.time_limit), out).await
+        {
+            Err(e) if e.reason() == Some(Reason::NotFound) && !has_apps(server).await => {
+                return Err(e
+                    .with_message("the server is too old to store apps")
+                    .next("upgrade prismd"));
+            }
+            // `deploy` has no `--queue`.
+            Err(e) if e.has_cause(prism_types::FailureCause::NodeTooSmall) => {
+                return Err(e.next("request less with --cpu or --memory"));
+            }
+            Err(e) if e.has_cause(prism_types::FailureCause::NoSuitableNode) => {
+                return Err(e.next("prismctl node ls"));
+            }
+            applied => applied?,
+        };
+        if !applied.changed_settings.is_empty() && !applied.workloads.iter().all(|it| it.created) {
+            out.note(&format!(
+                "changed settings: {}",
+                applied.changed_settings.join(", ")
+            ));
+        }
+        for warning in &applied.warnings {
+            out.note(&format!("warning: {warning}"));
+        }
+        Ok(applied)
+    }
+
+    /// Returns the workloads once all are ready, with the main one first.
+    pub(super) async fn wait(
+        &self,
+        applied: AppApplied,
+        server: &Server,
+        out: &CliOutput,
+    ) -> Result<Vec<WorkloadView>, Failure> {
+        let limit = TimeLimit::start(self.time_limit);
+        let mut views = Vec::new();
+        for member in applied.workloads {
+            let is_main = member.workload.name == self.name.as_str();
+            let is_idle = !is_main && !member.changed;
+            let ready = Box::pin(workload::deploy::finish(
+                member, is_idle, limit, server, out,
+            ))
+            .await;
+            if ready.is_err() && !applied.changed_settings.is_empty() {
+                out.note(&format!("the app keeps its new settings for the next deploy; see them with: prismctl app get {}", self.name));
+            }
+            views.push(ready?);
+        }
+        views.sort_by_key(|it| it.name != self.name.as_str());
+        Ok(views)
+    }
+}
+
+async fn has_apps(server: &Server) -> bool {
+    let probe = server.client().request(routes::AppList).await;
+    !probe.is_err_and(|error| error.reason() == Some(Reason::NotFound))
+}

@@ -3,6 +3,7 @@
 mod access;
 mod agents;
 mod alone;
+mod app_data;
 mod array_killed;
 mod attachments;
 mod borrowed;

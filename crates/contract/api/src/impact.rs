@@ -10,7 +10,7 @@ wire! {
         pub effect: String,
         /// Whether the data is lost to its users. As a side effect, this needs `accept_data_loss`.
         pub loss: bool,
-        /// `volume`, `host_path`, `disk`, `files`, `snapshot`, `results`, `logs`, `outputs`,
+        /// `volume`, `host_path`, `disk`, `files`, `database`, `snapshot`, `results`, `logs`, `outputs`,
         /// `agent_state`, `secret`, `stack`, `repository` or `image`; later versions may add values.
         pub kind: String,
         /// Name or path of the data, or the work that produced it.

@@ -24,6 +24,8 @@ pub struct ContainerSettings {
     /// Mount points of volumes whose source another run can replace. Their host paths must be
     /// absolute, and are opened without following symbolic links.
     pub subpath_mounts: Vec<PathBuf>,
+    /// Mount paths that name a file. Each becomes a symbolic link into its volume.
+    pub file_mounts: Vec<PathBuf>,
     /// Size of `/dev/shm`. The default is the memory limit.
     pub shm_size: Option<Bytes>,
     /// Settings for the main program and for execs.

@@ -56,6 +56,25 @@ pub enum LayerOp {
         /// Limit on the new layer's size.
         bytes_max: u64,
     },
+    /// Reads the [`LayerReport::own_files`] of a root, which may be in use.
+    Survey {
+        /// The root's directories, starting with the writable one.
+        layers: Vec<PathBuf>,
+        /// The paths by which to group the files.
+        groups: Vec<String>,
+    },
+    /// Durably copies a directory, or a file with its journals, out of a root that is not in use.
+    /// If the writable layer has nothing there, `target` does not exist afterwards.
+    Extract {
+        /// The root's directories, starting with the writable one.
+        layers: Vec<PathBuf>,
+        /// The path in the root.
+        path: String,
+        /// Whether that path names a file.
+        is_file: bool,
+        /// The new directory.
+        target: PathBuf,
+    },
 }
 
 /// The result of a [`LayerOp`].
@@ -65,4 +84,6 @@ pub struct LayerReport {
     pub bytes: u64,
     /// A digest of the files' metadata, and the time from which any change alters it.
     pub version: Option<(String, SystemTime)>,
+    /// What a program has written to its root.
+    pub own_files: Option<prism_types::OwnFiles>,
 }

@@ -65,6 +65,7 @@ pub fn with_volume(program: &str, fields: &str) -> WorkloadSpec {
             managed: None,
             subpath: None,
             no_copy: false,
+            file: false,
             sync: None,
         });
     spec

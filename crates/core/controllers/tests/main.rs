@@ -13,6 +13,7 @@ mod hooks;
 mod lost_data;
 mod migrations;
 mod node_loss;
+mod own_files;
 mod per_node;
 mod pools;
 mod previews;

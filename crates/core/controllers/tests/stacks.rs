@@ -362,6 +362,7 @@ fn a_volume_that_became_external_is_not_released() {
                     managed: Some("default.data".into()),
                     subpath: None,
                     no_copy: false,
+                    file: false,
                     sync: None,
                 });
             cluster.run(Command::Stack(StackCommand::Apply(Box::new(

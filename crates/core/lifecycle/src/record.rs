@@ -181,6 +181,11 @@ impl SavedInstance {
         !self.phase.as_ref().is_some_and(InstancePhase::is_final)
     }
 
+    /// Whether a run may write to the disk, now or after a restart.
+    pub fn may_write(&self) -> bool {
+        self.is_active() || self.run_abandoned
+    }
+
     /// Whether a run has started and not yet exited.
     pub fn is_running(&self) -> bool {
         matches!(self.phase, Some(InstancePhase::Running { .. }))

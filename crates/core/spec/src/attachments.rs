@@ -176,6 +176,9 @@ pub struct NamedVolume {
     /// The manifest digest of a tree whose changes the worker copies into the volume.
     #[serde(default, skip_serializing_if = "is_default")]
     pub sync: Option<String>,
+    /// `at` is a file, which the volume holds together with its journals. Needs data format 5.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub file: bool,
 }
 
 impl NamedVolume {

@@ -84,7 +84,7 @@ pub use instance::{
     KindSpec, MacAddress, MicroVmSpec, MonitorChoice, PoolDisk, ProcessSpec, ProgramSpec,
     ReplicaIdentity, ResolvedInputs, RestartMode, RestartPolicy, RunInputs, ServicePort,
     ServiceSpec, StackMember, TmpfsMount, ULIMIT_NAMES, UlimitRange, UnlimitedResources, VmDisk,
-    VmFirmware, VmImage, VmLogin, VmNetwork, VmSpec, WorkloadDependency, check_guest,
+    VmFirmware, VmImage, VmLogin, VmNetwork, VmSpec, VolumePath, WorkloadDependency, check_guest,
     image_volume_name, image_volume_slot, is_image_volume_of, monitor_overhead, vcpu_count,
     with_monitor_overhead,
 };

@@ -116,7 +116,10 @@ pub use federation::*;
 pub use images::change::ImageChange;
 pub use images::command::{ImageCommand, ImagePublication};
 pub use images::record::ImageRecord;
-pub use impact::{DataAction, DataEffect, DataImpact, DataKind, KnownSnapshot, data_impact};
+pub use impact::{
+    DataAction, DataEffect, DataImpact, DataKind, DiscardedReplica, FileHandover, KnownSnapshot,
+    OwnFilesVerdict, SurveyedReplica, data_impact,
+};
 pub use instances::change::InstanceChange;
 pub use instances::command::InstanceCommand;
 pub use instances::record::{

@@ -31,6 +31,7 @@ pub(crate) fn container_settings(spec: &InstanceSpec) -> DriverResult<ContainerS
             .into_iter()
             .map(Into::into)
             .collect(),
+        file_mounts: spec.file_mounts().map(Into::into).collect(),
         shm_size: options.shm_size,
         build: None,
         process: ProcessSettings {

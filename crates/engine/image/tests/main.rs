@@ -9,6 +9,7 @@ mod damage;
 mod images;
 mod images_hostile;
 mod images_implied;
+mod own_files;
 mod settings;
 mod sizes;
 mod snapshots;

@@ -192,6 +192,7 @@ fn with_volumes(name: &str, volumes: &[(&str, bool)]) -> WorkloadSpec {
                 keep: false,
                 subpath: None,
                 no_copy: false,
+                file: false,
                 sync: None,
                 managed: Some(format!("default.{volume}")),
             });

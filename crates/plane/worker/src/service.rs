@@ -33,6 +33,7 @@ mod instance_calls;
 mod log_calls;
 mod metrics;
 pub(crate) mod output;
+mod own_files;
 mod snapshot_bucket;
 mod snapshot_transfer;
 mod snapshots;
@@ -389,8 +390,7 @@ impl NodeRpc for Service {
             ForgetMeters { runs } => self.forget_meters(runs),
             TakeTraffic {} => self.take_traffic(),
             AppendMetrics { at, samples } => self.write_metrics(move |it| it.append(at, &samples)),
-            RepairMetrics { at, workload, copy } =>
-                self.write_metrics(move |it| it.repair(at, workload, &copy)),
+            RepairMetrics { at, workload, copy } => self.write_metrics(move |it| it.repair(at, workload, &copy)),
             RetainMetrics { workloads } => self.write_metrics(move |it| it.retain(&workloads)),
             ReadMetrics { workload, start } => self.read_metrics(workload, start),
             FileList { sandbox, path } => self.file_list(sandbox, path),
@@ -430,6 +430,9 @@ impl NodeRpc for Service {
             CommitBuildStep { build, step, sandbox } => builds::commit(&self.shared, build, step, sandbox),
             FinishBuild { build, root, config } => builds::finish(&self.shared, build, *root, config),
             ReleaseBuild { build } => self.blocking(move |s| builds::release(s, build)),
+            SurveyOwnFiles { id, groups } => self.survey_own_files(id, groups),
+            CanInheritFiles { key, source } => self.can_inherit_files(key, source),
+            InheritFiles { key, source, at, is_file } => self.inherit_files(key, source, at, is_file),
             DiscardCopy { copy } => self.blocking(move |s| data_tasks::discard(s, copy)),
         })
     }

@@ -61,6 +61,7 @@ impl WorkloadShape {
             keep: false,
             subpath: None,
             no_copy: false,
+            file: false,
             sync: None,
             managed: None,
         })

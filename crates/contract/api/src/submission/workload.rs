@@ -13,6 +13,7 @@ use crate::schema::scalar;
 pub(super) fn schema(defs: &mut Definitions) -> Value {
     let mut fields = shared(defs);
     fields.retain(|name, _| name != "timeout");
+    fields["volumes"]["items"]["properties"]["file"] = boolean();
     let policy = keyword("always|unless-stopped|on-failure|never|no");
     let restart = json!({"policy": policy, "max_retries": count(0, u32::MAX)});
     let general = json!({

@@ -102,6 +102,7 @@ declare_routes! {
     /// Set the number of replicas
     WorkloadScale(ScaleBody) -> WorkloadApplied =
         post("/api/v1/workloads/{name}/scale", Noun::Workloads)
+        .query(&[WITHIN, ACCEPT_DATA_LOSS])
         .etag();
 
     /// Stop all instances, keeping their files and logs

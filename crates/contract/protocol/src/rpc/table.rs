@@ -154,6 +154,13 @@ node_calls! {
         -> Option<BuildOutput>, since STREAMS;
     /// Aborts a build's calls, deletes its files and trims the step cache.
     ReleaseBuild { build: Id } -> (), since STREAMS;
+    /// Lists what an instance has written outside volumes, if its driver can tell. Files are grouped
+    /// by the paths in `groups`. This and the next two calls need a node with data format 5.
+    SurveyOwnFiles { id: InstanceId, groups: Vec<String> } -> Option<prism_types::OwnFiles>, since STREAMS;
+    /// Whether a managed volume is empty and unused, and reserved for no instance other than `source`.
+    CanInheritFiles { key: String, source: InstanceId } -> bool, since STREAMS;
+    /// Reserves a managed volume for the files that `source` has at `at` once it has stopped.
+    InheritFiles { key: String, source: InstanceId, at: String, is_file: bool } -> (), since STREAMS;
 }
 
 impl NodeRequest {

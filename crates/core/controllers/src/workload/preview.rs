@@ -57,11 +57,6 @@ pub fn preview(state: &State, spec: &WorkloadSpec) -> RolloutPreview {
         }
         _ => builder.describe(),
     }
-    // A stack has one warning for all its services.
-    if let Some(old) = workload.filter(|_| spec.instance.service.stack.is_none()) {
-        let warning = state.replacement_warning(old, builder.reused_revision());
-        builder.result.warnings.extend(warning);
-    }
     builder.result
 }
 
@@ -164,7 +159,10 @@ impl PreviewBuilder<'_> {
         let stops_all = overlaps(VolumeOverlap::AllSlots);
         if stops_all {
             self.step(format!("Stop {}.", counted(olds.len(), "old instance")));
-            self.gap("Both revisions use a writable volume, so all old instances stop before a new one starts.");
+            self.gap(match olds.iter().any(|old| share_writable_mount(&old.spec, &spec.instance)) {
+                true => "Both revisions use a writable volume, so all old instances stop before a new one starts.",
+                false => "A new volume takes over the old instances' files, so they stop before a new one starts.",
+            });
         }
         if let Some(hook) = spec
             .policy

@@ -35,6 +35,10 @@ impl<'a> UpdateStrategy<'a> {
     }
 
     pub(super) fn overlap(&self, old: &InstanceSpec) -> VolumeOverlap {
+        // A new volume gets an app's files only once their writer has stopped, even for a hook.
+        if self.spec.inheriting_volumes(old).next().is_some() {
+            return VolumeOverlap::AllSlots;
+        }
         // Two guests on one disk would corrupt it, whatever order the policy asks for.
         let shares_disks = old.vm().is_some() && self.spec.vm().is_some();
         if self.policy.update.order == Some(UpdateOrder::StartFirst) && !shares_disks {

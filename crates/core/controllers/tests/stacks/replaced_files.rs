@@ -1,13 +1,19 @@
 //! Tests that files outside volumes are kept, or that their loss is announced.
 
-use prism_controllers::preview;
-use prism_state::ServiceChange;
+use prism_state::DiscardedReplica;
 
 use super::*;
 
-fn warning_of_up(cluster: &TestCluster, services: Vec<StackService>) -> Option<String> {
+fn services_of(replicas: &[DiscardedReplica]) -> Vec<String> {
+    let members = replicas
+        .iter()
+        .filter_map(|it| it.spec.service.stack.as_ref());
+    members.map(|it| it.service.clone()).collect()
+}
+
+fn discarded_by_up(cluster: &TestCluster, services: Vec<StackService>) -> Vec<String> {
     let changes = check_stack(&cluster.state, &cluster.request(services), cluster.now).unwrap();
-    ServiceChange::replacement_warning(&changes)
+    services_of(&cluster.state.discarded_by_stack(&changes))
 }
 
 fn app_that_follows(db: &str) -> Vec<StackService> {
@@ -20,36 +26,26 @@ fn app_that_follows(db: &str) -> Vec<StackService> {
 }
 
 #[test]
-fn an_update_warns_but_scaling_up_does_not() {
-    let cluster = TestCluster::running(&[4], spec("a", 1));
-    for (program, warns) in [("a", false), ("b", true)] {
-        let text = preview(&cluster.state, &spec(program, 2)).warnings.concat();
-        assert_eq!(text.contains("outside volumes"), warns, "{text}");
-    }
-}
-
-#[test]
 fn up_names_only_the_replaced_services() {
     let cluster = started(app_with_db("a"));
-    assert_eq!(warning_of_up(&cluster, app_with_db("a")), None);
-    let text = warning_of_up(&cluster, app_with_db("b")).unwrap();
-    assert!(text.contains("of db discards"), "{text}");
+    assert!(discarded_by_up(&cluster, app_with_db("a")).is_empty());
+    assert_eq!(discarded_by_up(&cluster, app_with_db("b")), ["db"]);
 }
 
 #[test]
 fn up_names_a_restarted_dependent() {
-    let text = warning_of_up(&started(app_that_follows("a")), app_that_follows("b")).unwrap();
-    assert!(text.contains("of app, db discards"), "{text}");
+    let names = discarded_by_up(&started(app_that_follows("a")), app_that_follows("b"));
+    assert_eq!(names, ["app", "db"]);
 }
 
 #[test]
 fn a_restart_names_a_restarted_dependent() {
     let cluster = started(app_that_follows("a"));
-    let text = cluster
-        .state
-        .replacement_warning(cluster.member("db"), None)
-        .unwrap();
-    assert!(text.contains("of db, app discards"), "{text}");
+    let (state, db) = (&cluster.state, cluster.member("db"));
+    let instance = Arc::clone(state.workload_spec(db.id).unwrap());
+    let spec = prism_spec::WorkloadSpec::new(db.name.clone(), db.replicas, instance);
+    let replicas = state.discarded_by_change(db, &spec, None);
+    assert_eq!(services_of(&replicas), ["db", "app"]);
 }
 
 #[test]
@@ -57,7 +53,7 @@ fn a_failed_one_shot_is_retried_with_its_files() {
     let mut cluster = started(app_with_migration("a"));
     let id = cluster.ready_replica("migrate").unwrap().id;
     cluster.exit_with("migrate", ExitStatus::Code(1));
-    assert_eq!(warning_of_up(&cluster, app_with_migration("a")), None);
+    assert!(discarded_by_up(&cluster, app_with_migration("a")).is_empty());
     cluster.up(app_with_migration("a"));
     assert_eq!(cluster.ready_replica("migrate").unwrap().id, id);
     cluster.exit_with("migrate", ExitStatus::Code(0));

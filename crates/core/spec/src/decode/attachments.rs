@@ -30,8 +30,7 @@ pub(super) fn attachments(
     isolation: IsolationSpec,
     kind: Option<&KindSpec>,
 ) -> Result<Attachments, SpecError> {
-    let allow_usr = kind.is_some_and(KindSpec::has_own_usr);
-    let (paths, volumes) = volumes::volumes(top, allow_usr)?;
+    let (paths, volumes) = volumes::volumes(top, kind)?;
     let mut attached = Attachments {
         network: match top.get("network").and_then(|c| c.as_text()) {
             Some("none") => Vec::new(),

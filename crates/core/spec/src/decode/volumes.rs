@@ -19,10 +19,10 @@ const ALLOWED_USR_PREFIXES: &[&str] = &["/usr/src/", "/usr/local/"];
 /// Only subpaths of these can be mounted, because tasks have their own account files and shared memory there.
 const SUBPATHS_ONLY: &[&str] = &["/etc", "/run", "/var/run"];
 
-/// Decodes `volumes` into path volumes and named volumes.
+/// Decodes `volumes` into path volumes and named volumes. `kind` is set for a workload.
 pub(super) fn volumes(
     top: &Cursor<'_>,
-    allow_usr: bool,
+    kind: Option<&KindSpec>,
 ) -> Result<(Vec<VolumeSpec>, Vec<NamedVolume>), SpecError> {
     let Some(list) = top.get("volumes") else {
         return Ok(Default::default());
@@ -30,7 +30,7 @@ pub(super) fn volumes(
     let mut out: Vec<VolumeSpec> = Vec::new();
     let mut names = Vec::new();
     for item in list.items("a list of directories", limits::VOLUMES_MAX)? {
-        let mut volume = volume(&item, allow_usr)?;
+        let mut volume = volume(&item, kind)?;
         // If base names collide, as with `train/images` and `test/images`, mount each at its full relative path.
         let same_name = names.iter().position(|name| *name == volume.at);
         names.push(volume.at.clone());
@@ -88,6 +88,7 @@ fn named(c: &Cursor<'_>, at: String) -> Result<NamedVolume, SpecError> {
         subpath: None,
         no_copy: false,
         sync: None,
+        file: c.get("file").map_or(Ok(false), |c| c.boolean())?,
     })
 }
 
@@ -100,7 +101,9 @@ fn relative_mount_path(volume: &VolumeSpec) -> Option<String> {
         .filter(|_| is_by_name && is_relative)
 }
 
-fn volume(c: &Cursor<'_>, allow_usr: bool) -> Result<VolumeSpec, SpecError> {
+fn volume(c: &Cursor<'_>, kind: Option<&KindSpec>) -> Result<VolumeSpec, SpecError> {
+    let allow_usr = kind.is_some_and(KindSpec::has_own_usr);
+    let allow_file = kind.is_some_and(KindSpec::has_overlay_root);
     let is_named = c.get("name").is_some();
     let (path, at, read_only) = if let Some(text) = c.as_text() {
         let (text, read_only) = match text.strip_suffix(":ro") {
@@ -113,6 +116,7 @@ fn volume(c: &Cursor<'_>, allow_usr: bool) -> Result<VolumeSpec, SpecError> {
         }
     } else {
         let fields: &[&str] = match is_named {
+            true if allow_file => &["name", "at", "read_only", "size", "keep", "file"],
             true => &["name", "at", "read_only", "size", "keep"],
             false => &["path", "name", "at", "read_only"],
         };

@@ -2,6 +2,7 @@
 //! field names, never with postcard.
 
 mod agent;
+mod app_data;
 mod build_step;
 mod capabilities;
 mod compare;
@@ -34,6 +35,7 @@ use serde::{Deserialize, Serialize};
 use crate::{Attachments, ImageRef, Project, limits};
 
 pub use agent::AgentIdentity;
+pub use app_data::VolumePath;
 pub use build_step::{BuildBind, BuildRoot, BuildStepSpec, RunInputs};
 pub use capabilities::{CAPABILITIES, DEFAULT_CAPABILITIES};
 pub use compare::FieldChange;

@@ -193,6 +193,7 @@ fn managed_volume(name: Name, at: String, read_only: bool) -> NamedVolume {
         managed: None,
         subpath: None,
         no_copy: false,
+        file: false,
         sync: None,
     }
 }

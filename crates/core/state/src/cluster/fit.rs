@@ -86,6 +86,11 @@ impl NodeRecord {
     fn can_host_borrowed_replicas(&self) -> bool {
         crate::DataFormat::from_reported(self.facts.data_format) >= crate::DataFormat::Volumes
     }
+
+    /// Whether the worker can list an instance's own files, and move them into a volume.
+    pub fn supports_own_files(&self) -> bool {
+        crate::DataFormat::from_reported(self.facts.data_format) >= crate::DataFormat::Turns
+    }
 }
 
 /// Why `node` can never run an instance; `None` if it can.
@@ -96,6 +101,11 @@ pub fn instance_mismatch(node: &NodeRecord, spec: &InstanceSpec) -> Option<NodeM
     if node.pool.is_some() && !node.can_host_borrowed_replicas() {
         return Some(NodeMismatch::other(
             "needs a newer prismd to run workloads for a pool",
+        ));
+    }
+    if spec.file_mounts().next().is_some() && !node.supports_own_files() {
+        return Some(NodeMismatch::other(
+            "needs an upgrade to mount a volume for one file",
         ));
     }
     if spec.needs_isolation() && !node.facts.isolation {

@@ -62,6 +62,8 @@ pub enum DataKind {
     Disk,
     /// The files of a sandbox or replica.
     Files,
+    /// A database among the files of a replica.
+    Database,
     /// A sandbox snapshot.
     Snapshot,
     /// Everything that jobs produced.
@@ -90,6 +92,7 @@ impl DataKind {
             Self::HostPath => "host_path",
             Self::Disk => "disk",
             Self::Files => "files",
+            Self::Database => "database",
             Self::Snapshot => "snapshot",
             Self::Results => "results",
             Self::Logs => "logs",
@@ -108,6 +111,7 @@ impl DataKind {
             Self::HostPath => "host path",
             Self::Disk => "disk",
             Self::Files => "the files of",
+            Self::Database => "database",
             Self::Snapshot => "snapshot",
             Self::Results => "the results, logs and outputs of",
             Self::Logs => "the task logs of",

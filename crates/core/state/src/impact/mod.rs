@@ -5,6 +5,7 @@ mod kept;
 mod kept_mount;
 mod mounts;
 mod node;
+mod own_files;
 mod remount;
 mod removal;
 mod stack;
@@ -18,6 +19,7 @@ use crate::{ServiceChange, StackRecord, State};
 pub use entry::{DataEffect, DataImpact, DataKind};
 pub(crate) use kept_mount::KeptMount;
 pub(crate) use node::last_image_copies;
+pub use own_files::{DiscardedReplica, FileHandover, OwnFilesVerdict, SurveyedReplica};
 
 /// A sandbox snapshot. Nodes keep these, so the caller supplies them.
 #[derive(Clone, Debug, PartialEq, Eq)]

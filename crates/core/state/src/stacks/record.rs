@@ -75,8 +75,8 @@ pub struct ServiceChange {
     pub workload: Name,
     /// The kind of change.
     pub action: ServiceAction,
-    /// Whether instances are replaced, which discards their files outside volumes.
-    pub discards_files: bool,
+    /// The replicas that are replaced or scaled away, and lose their files outside volumes.
+    pub discarded: Vec<prism_types::InstanceId>,
     /// Its published ports afterwards.
     pub publish: Vec<PublishedPort>,
 }

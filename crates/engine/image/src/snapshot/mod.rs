@@ -3,10 +3,13 @@
 //! block.
 
 mod capture;
+mod databases;
 mod error;
 pub(crate) mod examine;
+mod extract;
 pub(crate) mod format;
 mod layers;
+mod own_files;
 mod restore;
 pub(crate) mod stack;
 mod version;
@@ -14,7 +17,9 @@ mod writer;
 
 pub use capture::{Snapshot, snapshot};
 pub use error::SnapshotError;
+pub use extract::extract;
 pub use layers::{copy_layer, copy_up, flatten_layers, has_redirects, resolve_redirects};
+pub use own_files::own_files;
 pub use restore::{RestoredSnapshot, restore};
 pub use version::layer_version;
 

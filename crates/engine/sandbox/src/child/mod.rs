@@ -9,6 +9,7 @@ mod cgroup_view;
 mod devices;
 mod docker_defaults;
 mod driver_modules;
+mod file_mounts;
 pub mod guest;
 mod harden;
 mod hosts;

@@ -61,11 +61,33 @@ impl VolumeSeeder {
         };
         let volume = open_path(root, resolved)?;
         match source {
-            Some(source) => fill(&source, &volume)?,
+            Some(source) => fill(&source, &volume, None)?,
             None if is_empty(&volume)? => self.unowned.push(volume.into()),
             None => {}
         }
         Ok(())
+    }
+
+    /// Like [`Self::seed`] for the volume of the single file `at`, whose directory is `parent`.
+    pub fn seed_file(
+        &mut self,
+        at: &Path,
+        root: &Path,
+        parent: &Path,
+        volume: &Path,
+    ) -> io::Result<()> {
+        let (Some(_), Some(name)) = (self.sources.remove(at), at.file_name()) else {
+            return Ok(());
+        };
+        let (source, mut files) = (open_path(root, parent)?, Vec::new());
+        for suffix in prism_types::DATABASE_SUFFIXES {
+            let name = CString::new([name.as_encoded_bytes(), suffix.as_bytes()].concat())?;
+            let found = fs::statat(&source, name.as_c_str(), AtFlags::SYMLINK_NOFOLLOW);
+            if found.is_ok_and(|it| FileType::from_raw_mode(it.st_mode) == FileType::RegularFile) {
+                files.push(name);
+            }
+        }
+        fill(&source, &open_path(root, volume)?, Some(files))
     }
 }
 
@@ -95,7 +117,13 @@ fn is_empty(dir: &File) -> io::Result<bool> {
     Ok(names(dir, 1)?.is_empty())
 }
 
-fn fill(source: &File, volume: &File) -> io::Result<()> {
+/// With `only`, copies just those entries, and the volume keeps its own owner and mode.
+fn fill(source: &File, volume: &File, only: Option<Vec<CString>>) -> io::Result<()> {
+    let is_whole = only.is_none();
+    let copy_top = || match is_whole {
+        true => copy_metadata(source, volume),
+        false => Ok(()),
+    };
     let has = |name: &str| open_dir(volume, name).is_ok();
     // Checked in the order in which a concurrent copy passes through these states.
     if !(is_empty(volume)? || has(PARTIAL) || has(COMPLETE)) {
@@ -106,11 +134,15 @@ fn fill(source: &File, volume: &File) -> io::Result<()> {
         remove_tree(volume, PARTIAL.as_ref())?;
     }
     if is_empty(volume)? {
-        if is_empty(source)? {
-            return copy_metadata(source, volume);
+        let entries = only.map_or_else(|| names(source, usize::MAX), Ok)?;
+        if entries.is_empty() {
+            return copy_top();
         }
         fs::mkdirat(volume, PARTIAL, Mode::RWXU)?;
-        copy_entries(source, &open_dir(volume, PARTIAL)?, 0)?;
+        let partial = open_dir(volume, PARTIAL)?;
+        for name in entries {
+            copy_entry(source, &partial, &name, 0)?;
+        }
         fs::syncfs(volume)?;
         fs::renameat(volume, PARTIAL, volume, COMPLETE)?;
     }
@@ -125,7 +157,7 @@ fn fill(source: &File, volume: &File) -> io::Result<()> {
             moved => moved?,
         }
     }
-    copy_metadata(source, volume)?;
+    copy_top()?;
     remove_tree(volume, COMPLETE.as_ref())?;
     volume.sync_all()
 }
@@ -214,7 +246,12 @@ mod tests {
             std::fs::create_dir_all(path.parent().unwrap()).unwrap();
             std::fs::write(path, "old").unwrap();
         }
-        fill(&File::open(&image).unwrap(), &File::open(&volume).unwrap()).unwrap();
+        fill(
+            &File::open(&image).unwrap(),
+            &File::open(&volume).unwrap(),
+            None,
+        )
+        .unwrap();
         let describe = |entry: std::fs::DirEntry| {
             let text = std::fs::read_to_string(entry.path()).unwrap();
             format!("{}={text}", entry.file_name().to_string_lossy())

@@ -16,7 +16,7 @@ use super::mount_paths::{MountPaths, path_in_root};
 use super::mount_points::{create_nested_mount_point, make_place};
 use super::program::DEFAULT_DIRECTORY;
 use super::seed::VolumeSeeder;
-use super::{Context, SetupResult, SlotHandles, StepContext, tmpfs};
+use super::{Context, SetupResult, SlotHandles, StepContext, file_mounts, tmpfs};
 use crate::owners::OwnershipMode;
 use crate::slots::IDS_PER_SLOT;
 
@@ -255,6 +255,15 @@ pub fn mount_all(
         };
         let at = &source.volume.at;
         let action = format_args!("mount {} at {}", source.volume.path.display(), at.display());
+        if launch
+            .container()
+            .is_some_and(|it| it.file_mounts.contains(at))
+        {
+            targets[index] = mount_point(&file_mounts::mount_point(at), true).step(action)?;
+            source.tree.attach(&targets[index]).step(action)?;
+            file_mounts::link(paths, at, seeder).step(action)?;
+            continue;
+        }
         let path = paths.resolve(at).step(action)?;
         let target = mount_point(&path, source.is_dir).step(action)?;
         if paths.follow_links

@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 
 use prism_image::ArchiveViolation;
 use prism_image::snapshot::{
-    copy_layer, copy_up, flatten_layers, has_redirects, layer_version, resolve_redirects,
+    copy_layer, copy_up, extract, flatten_layers, has_redirects, layer_version, own_files,
+    resolve_redirects,
 };
 use prism_runtime::{Image, LayerOp, LayerReport, RuntimeError, UPPER_DIR};
 use prism_types::Bytes;
@@ -69,9 +70,30 @@ fn carry_out(op: &LayerOp) -> io::Result<LayerReport> {
                     resolve_redirects(&upper, &image, &create(target, UPPER_DIR)?, *bytes_max)?;
             }
         }
+        LayerOp::Survey { layers, groups } => report.own_files = Some(own_files(layers, groups)?),
+        LayerOp::Extract {
+            layers,
+            path,
+            is_file,
+            target,
+        } => extract_durably(layers, path, *is_file, target)?,
         LayerOp::Sync(path) => rustix::fs::syncfs(File::open(path)?)?,
     }
     Ok(report)
+}
+
+fn extract_durably(layers: &[PathBuf], path: &str, is_file: bool, target: &Path) -> io::Result<()> {
+    super::discard(target)?;
+    if layers
+        .first()
+        .map_or(Ok(false), |upper| upper.try_exists())?
+    {
+        extract(layers, path, is_file, target)?;
+    }
+    match prism_fs::if_found(File::open(target))? {
+        Some(copy) => Ok(rustix::fs::syncfs(copy)?),
+        None => Ok(()),
+    }
 }
 
 /// The directories of an image, topmost first. A host base is written to `target`, because the

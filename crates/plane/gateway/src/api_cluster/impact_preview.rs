@@ -81,8 +81,7 @@ async fn of_workload(app: &App, request: &ApiRequest, op: Op) -> Entries {
             return visible(app, request, DataAction::RemoveWorkload { id, volumes }).await;
         }
     };
-    let read = |s: &State| workloads::impact_of_change(s, id, &change);
-    Ok(app.control.read(read).await.unwrap_or_default())
+    Ok(workloads::impact_of_change(app, id, &change).await.0)
 }
 
 async fn of_node(app: &App, request: &ApiRequest, op: Op) -> Entries {

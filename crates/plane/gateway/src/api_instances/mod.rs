@@ -11,6 +11,7 @@ pub(crate) mod log_events;
 pub(crate) mod log_lines;
 pub(crate) mod log_source;
 pub(crate) mod logs;
+pub(crate) mod own_files;
 pub(crate) mod running_work;
 pub(crate) mod sandbox_start;
 pub(crate) mod sandboxes;

@@ -127,6 +127,13 @@ pub(super) async fn destroy(
         blocking(&shared, move |shared| shared.readers.wait_for(id)).await?;
     }
     shared.channels.close_all(id);
+    if record.spec.runs_app_code() {
+        let copied = blocking(&shared, move |s| staging::inheritance::hand_over(s, id)).await?;
+        copied.map_err(|e| {
+            tracing::warn!(instance = %id, error = %e, "could not copy an instance's files into its new volume; trying again later");
+            e.to_string()
+        })?;
+    }
     secrets::remove(&shared.config, id.0);
     if let Some(archive) = super::moved::archive(&shared, id) {
         prism_fs::if_found(tokio::fs::remove_file(archive).await).map_err(|e| e.to_string())?;

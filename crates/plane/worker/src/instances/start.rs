@@ -19,7 +19,7 @@ use crate::data_tasks::write_gate;
 use crate::service::{fetch_snapshot, snapshot_image, unpinned, use_snapshot};
 use crate::session::WorkerShared;
 use crate::staging::secrets::{self, SecretSource};
-use crate::staging::{self, StagedInputs, mount_points, mounts, resolver, volumes};
+use crate::staging::{self, StagedInputs, inheritance, mount_points, mounts, resolver, volumes};
 
 pub(super) async fn run(
     shared: Arc<WorkerShared>,
@@ -37,6 +37,11 @@ pub(super) async fn run(
         return Ok(());
     }
     crate::log_history::before_start(&shared, &record).await;
+    if !spec.attached.volumes.is_empty() {
+        let inherited = cancel.run_until_cancelled(Box::pin(inheritance::wait(&shared, &record)));
+        let inherited = inherited.await.ok_or_else(cancelled)?;
+        inherited.map_err(|e| format!("cannot copy the replaced files into a volume: {e}"))?;
+    }
     let lease = await_lease(&shared, &record, &cancel).await?;
     let mut _admission = None;
     if spec.attached.needs_staging() || !spec.is_sandbox() {

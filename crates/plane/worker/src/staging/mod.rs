@@ -10,6 +10,7 @@ pub(crate) mod directory_keys;
 pub(crate) mod gpus;
 pub(crate) mod host_binds;
 pub(crate) mod images;
+pub(crate) mod inheritance;
 pub(crate) mod mount_points;
 pub(crate) mod mounts;
 pub(crate) mod ownership;

@@ -78,18 +78,25 @@ fn report_lost_volume(shared: &WorkerShared, key: &str) -> io::Error {
     ))
 }
 
-/// Fails if an attached managed volume is missing. Some runtimes would otherwise create an empty
-/// directory in its place.
+/// Fails if an attached managed volume is missing, or still waits for its files. Some runtimes would
+/// create an empty directory in place of a missing one.
 pub(super) fn require_volumes_exist(
     shared: &WorkerShared,
     attached: &Attachments,
 ) -> io::Result<()> {
-    let mut keys = attached
-        .volumes
-        .iter()
-        .filter_map(|volume| volume.managed.as_deref());
-    keys.find(|key| is_missing(&shared.config, key))
-        .map_or(Ok(()), |key| Err(report_lost_volume(shared, key)))
+    for volume in &attached.volumes {
+        let Some(key) = &volume.managed else { continue };
+        if is_missing(&shared.config, key) {
+            return Err(report_lost_volume(shared, key));
+        }
+        if let Some(source) = super::inheritance::awaited_source(&shared.config, key)? {
+            return Err(io::Error::other(format!(
+                "volume {} is reserved for the files of instance {source}; try again when that has stopped",
+                volume.name
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// Creates or resizes a managed volume.

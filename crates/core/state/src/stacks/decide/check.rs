@@ -38,7 +38,7 @@ pub fn check_stack(
         service: service.clone(),
         workload: new.name.clone(),
         action: action(&after, new),
-        discards_files: state.discards_files(new),
+        discarded: state.discarded_instances(new),
         publish: if new.deleting {
             Vec::new()
         } else {

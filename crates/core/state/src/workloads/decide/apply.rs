@@ -22,6 +22,9 @@ pub(crate) fn apply(
 ) -> Result<Reply, Rejection> {
     d.state.check_workload_support()?;
     let state = d.state;
+    if spec.instance.file_mounts().next().is_some() {
+        state.require_format(crate::DataFormat::Turns, "volumes for one file")?;
+    }
     let old = state.workload_named(&spec.instance.namespace, &spec.name);
     if let Some(old) = old {
         crate::stacks::decide::check_standalone(state, old)?;

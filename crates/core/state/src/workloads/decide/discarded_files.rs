@@ -1,10 +1,15 @@
-//! Warns that a replaced instance loses its files outside volumes.
+//! Finds the replicas whose files outside volumes a change discards.
 
-use prism_types::InstanceRole;
+use std::sync::Arc;
+
+use prism_spec::{InstanceSpec, WorkloadSpec};
+use prism_types::{InstanceId, InstanceRole, WorkloadId};
 
 use super::{WorkloadOverlay, dependencies};
 use crate::decide::draft::ChangeBuilder;
-use crate::{InstanceRecord, ServiceChange, State, WorkloadRecord};
+use crate::{
+    DiscardedReplica, InstanceRecord, ServiceChange, State, WorkloadRecord, replicas_after_apply,
+};
 
 impl InstanceRecord {
     /// Whether this replica may have files that a replacement would lack. A VM's disks are reused.
@@ -18,58 +23,88 @@ impl InstanceRecord {
 }
 
 impl State {
-    /// The warning for a change to the revision `target`, or to a new one if that is `None`.
-    /// It includes the dependents that the change restarts.
-    pub fn replacement_warning(
+    /// The replicas that an apply of `spec` replaces or removes.
+    pub fn discarded_by_apply(&self, spec: &WorkloadSpec) -> Vec<DiscardedReplica> {
+        match self.workload_named(&spec.instance.namespace, &spec.name) {
+            Some(old) if !old.has_applied(spec) => {
+                let target = self.matching_revision(old, spec).map(|it| it.number);
+                self.discarded_by_change(old, spec, target)
+            }
+            _ => Vec::new(),
+        }
+    }
+
+    /// The replicas that a change to `spec` replaces or removes, including those of the dependents
+    /// that it restarts. `target` is the number of the revision, or `None` for a new one.
+    pub fn discarded_by_change(
         &self,
         workload: &WorkloadRecord,
+        spec: &WorkloadSpec,
         target: Option<u64>,
-    ) -> Option<String> {
+    ) -> Vec<DiscardedReplica> {
         let mut new = workload.clone();
         new.revision = target.unwrap_or(workload.last_revision + 1);
-        let mut names = Vec::new();
-        if self.discards_files(&new) {
-            names.push(workload.name.as_str());
-        }
+        new.replicas = replicas_after_apply(Some(workload.replicas), spec);
+        new.policy.per_node = spec.policy.per_node;
+        let own = self.discarded_instances(&new).into_iter();
+        let mut all = Vec::from_iter(own.filter_map(|id| self.discarded(id, Some(&spec.instance))));
         let mut draft = ChangeBuilder::new(self, workload.updated);
         super::store(&mut draft, new);
-        let dependents = dependencies::due_restarts(&WorkloadOverlay::of(&draft));
-        for (dependent, _) in &dependents {
-            if self.instances_of(dependent.id).any(|i| i.has_own_files()) {
-                names.push(dependent.name.as_str());
-            }
+        for (dependent, _) in dependencies::due_restarts(&WorkloadOverlay::of(&draft)) {
+            all.extend(self.discarded_by_removal(dependent.id));
         }
-        warning(&names)
+        all
     }
 
-    /// Whether storing `new` replaces a replica that has files of its own.
-    pub(crate) fn discards_files(&self, new: &WorkloadRecord) -> bool {
-        let target = Some((new.id, new.revision));
-        self.workload(new.id)
-            .is_some_and(|old| old.revision != new.revision)
-            && self
-                .instances_of(new.id)
-                .any(|i| i.has_own_files() && i.parent.revision_key() != target)
+    /// All replicas of a workload that have files.
+    pub fn discarded_by_removal(&self, id: WorkloadId) -> Vec<DiscardedReplica> {
+        let replicas = self.instances_of(id).filter(|i| i.has_own_files());
+        replicas
+            .filter_map(|i| self.discarded(i.id, None))
+            .collect()
     }
-}
 
-impl ServiceChange {
-    /// One warning for all services whose instances an apply replaces.
-    pub fn replacement_warning(changes: &[Self]) -> Option<String> {
-        let names: Vec<&str> = changes
-            .iter()
-            .filter(|it| it.discards_files)
-            .map(|it| it.service.as_str())
-            .collect();
-        warning(&names)
+    /// The replicas that the apply of a stack replaces or scales away.
+    pub fn discarded_by_stack(&self, changes: &[ServiceChange]) -> Vec<DiscardedReplica> {
+        let ids = changes.iter().flat_map(|it| &it.discarded);
+        ids.filter_map(|id| self.discarded(*id, None)).collect()
     }
-}
 
-fn warning(names: &[&str]) -> Option<String> {
-    (!names.is_empty()).then(|| {
-        format!(
-            "Replacing the instances of {} discards their files outside volumes.",
-            names.join(", ")
-        )
-    })
+    /// The replicas with files of their own that storing `new` replaces or scales away.
+    pub(crate) fn discarded_instances(&self, new: &WorkloadRecord) -> Vec<InstanceId> {
+        let Some(old) = self.workload(new.id) else {
+            return Vec::new();
+        };
+        let is_discarded = |i: &&InstanceRecord| {
+            i.parent.replica().is_some_and(|replica| {
+                (old.revision != new.revision && replica.revision != new.revision)
+                    || (!new.policy.per_node
+                        && (new.replicas..old.replicas).contains(&replica.slot))
+            })
+        };
+        let replicas = self.instances_of(new.id).filter(|i| i.has_own_files());
+        replicas.filter(is_discarded).map(|i| i.id).collect()
+    }
+
+    fn discarded(
+        &self,
+        id: InstanceId,
+        next: Option<&Arc<InstanceSpec>>,
+    ) -> Option<DiscardedReplica> {
+        let instance = self.instance(id)?;
+        let replica = instance.parent.replica()?;
+        let workload = self.workload(replica.workload)?;
+        let revision = self.revision(workload.id, replica.revision)?;
+        Some(DiscardedReplica {
+            id,
+            node: instance.node?,
+            workload: workload.name.clone(),
+            slot: replica.slot,
+            spec: Arc::clone(&instance.spec),
+            next: Arc::clone(next.unwrap_or(&instance.spec)),
+            has_served: revision.completed
+                || workload.stable_revision == Some(revision.number)
+                || instance.is_ready(),
+        })
+    }
 }

@@ -94,17 +94,37 @@ pub(super) fn advance_to(
     workload.rollout.awaits_dependencies = has_dependencies;
 }
 
-/// Begins a rollout to a retained revision, without its hook.
+/// Begins a rollout to a retained revision, without its hook. If an app's files have moved into a
+/// volume since, the target is a new revision that also mounts that volume.
 pub(super) fn return_to(
     d: &mut ChangeBuilder<'_>,
     workload: &mut WorkloadRecord,
     earlier: &RevisionRecord,
 ) {
-    let target = RevisionRecord {
+    let mut target = RevisionRecord {
         failure: None,
         ..earlier.clone()
     };
+    if let Some(spec) = d.state.rollback_spec(workload, earlier) {
+        workload.last_revision += 1;
+        target.number = workload.last_revision;
+        target.spec = spec;
+        target.created = d.now;
+        target.released_data_nodes.clear();
+    }
     retarget(d, workload, target, true);
+}
+
+impl State {
+    /// The spec that a rollback to `earlier` runs, if that is not the revision's own.
+    pub fn rollback_spec(
+        &self,
+        workload: &WorkloadRecord,
+        earlier: &RevisionRecord,
+    ) -> Option<Arc<InstanceSpec>> {
+        let left = self.workload_spec(workload.id)?;
+        earlier.spec.with_volumes_of(left).map(Arc::new)
+    }
 }
 
 /// Until a rollout has completed, a target that is interrupted with all replicas ready counts as

@@ -155,13 +155,15 @@ fn fail(
         );
     };
     revision::return_to(d, workload, stable);
+    // If the target is a copy of the stable revision, its failure must not start another rollback.
+    workload.stable_revision = Some(workload.revision);
     super::ports::restore(d, workload, &stable.exposure);
     workload.rollout.phase = RolloutPhase::RollingBack;
     workload.rollout.failure = Some(failure.clone());
     workload.version += 1;
     let message = format!(
         "rolled back from revision {number} to {} automatically",
-        stable.number
+        workload.revision
     );
     emit(d, workload, "workload.rolled_back", &message);
 }

@@ -18,7 +18,7 @@ use super::request::{authorize, parse_body};
 use super::secrets::SavedRequest;
 use super::{StackKey, detailed_view, load, plan, tagged_json};
 use crate::api_data::contents;
-use crate::api_instances::{impact, workloads};
+use crate::api_instances::{impact, own_files, workloads};
 use crate::api_jobs::submit;
 use crate::app::{App, run_to_completion};
 use crate::handler::api_error::{ApiError, ApiResult};
@@ -159,12 +159,12 @@ async fn commit(
     let mut prepared = PreparedStack::new(app, request, body, loaded).await?;
     // Nothing would remove the volumes and secrets after a refusal.
     let check = |s: &State| {
-        let plan = plan::dry_run(s, request, key, &prepared, app.control.now())?;
+        let (plan, discarded) = plan::dry_run(s, request, key, &prepared, app.control.now())?;
         impact::require_consent(request, &plan.data_impact)?;
         let versions = members(s, key)
             .into_iter()
             .filter_map(|it| Some((it.id, workloads::checked_version(s, it)?)));
-        ApiResult::Ok((plan, Vec::from_iter(versions)))
+        ApiResult::Ok((plan, discarded, Vec::from_iter(versions)))
     };
     app.control.read(check).await?;
     let trees: Vec<&str> = prepared
@@ -180,7 +180,9 @@ async fn commit(
     contents::replicate(app, &request.effect, &key.namespace, &trees, wait).await?;
     // Copying can take minutes, during which the services must remain free to change.
     let _locks = lock_services(app, key).await;
-    let (plan, checked_services) = app.control.read(check).await?;
+    let (mut plan, discarded, checked_services) = app.control.read(check).await?;
+    plan.warnings
+        .extend(own_files::of_replicas(app, discarded).await.warnings);
     let changes_volumes = prepared.services.iter().any(|(_, it)| it.changes_volumes());
     prepared.create_volumes(app, request).await?;
     prepared.secrets.write(app, request, &key.namespace).await?;

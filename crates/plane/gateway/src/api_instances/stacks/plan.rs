@@ -8,13 +8,15 @@ use axum::http::Response;
 use prism_api::{PlanAction, ServiceAction, ServicePlan, StackPlan};
 use prism_spec::{RouteSpec, StackEngine, StackSource};
 use prism_state::{
-    DataAction, DataImpact, ServiceChange, State, WorkloadRecord, check_stack, data_impact,
+    DataAction, DataImpact, DiscardedReplica, ServiceChange, State, WorkloadRecord, check_stack,
+    data_impact,
 };
 use prism_types::{PublishedPort, TimeMs, Verb};
 
 use super::prepare::{PreparedStack, is_skipped};
 use super::request::{authorize, etag, parse_body, require_verb};
 use super::{StackKey, load};
+use crate::api_instances::own_files;
 use crate::api_instances::workloads::network;
 use crate::api_instances::workloads::plan::{changes, placeable_spec, rollout, volume_step};
 use crate::app::App;
@@ -49,10 +51,12 @@ pub(crate) async fn plan(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Resp
         .collect();
     permissions.dedup();
     let prepared = PreparedStack::new(app, request, &body, loaded).await?;
-    let plan = app
+    let (mut plan, discarded) = app
         .control
         .read(|s| dry_run(s, request, &key, &prepared, app.control.now()))
         .await?;
+    plan.warnings
+        .extend(own_files::of_replicas(app, discarded).await.warnings);
     response::json(&StackPlan {
         docker_reasons,
         permissions,
@@ -80,13 +84,14 @@ fn empty_plan(state: &State, key: &StackKey) -> StackPlan {
 }
 
 /// Decides the command without committing it, which checks quotas, names, ports and routes.
+/// Also returns the replicas whose own files are discarded.
 pub(super) fn dry_run(
     state: &State,
     request: &ApiRequest,
     key: &StackKey,
     prepared: &PreparedStack,
     now: TimeMs,
-) -> ApiResult<StackPlan> {
+) -> ApiResult<(StackPlan, Vec<DiscardedReplica>)> {
     let (mut plan, header) = (empty_plan(state, key), &prepared.header);
     (plan.engine, plan.warnings) = (header.engine, prepared.warnings.clone());
     if let StackSource::Git(git) = &header.source {
@@ -98,8 +103,7 @@ pub(super) fn dry_run(
     entries.retain(|it| !prepared.moved_paths.contains(&it.name));
     entries.extend_from_slice(&prepared.impact);
     plan.data_impact = crate::api_instances::impact::views(state, DataImpact::merged(entries));
-    plan.warnings
-        .extend(ServiceChange::replacement_warning(&changes));
+    let discarded = state.discarded_by_stack(&changes);
     let former: Vec<_> = changes
         .iter()
         .filter_map(|it| state.workload_named(&key.namespace, &it.workload))
@@ -142,7 +146,7 @@ pub(super) fn dry_run(
             plan.action = PlanAction::Update;
         }
     }
-    Ok(plan)
+    Ok((plan, discarded))
 }
 
 /// `former` has the stack's workloads that serve before the apply.

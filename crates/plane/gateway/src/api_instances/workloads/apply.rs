@@ -9,7 +9,7 @@ use super::prepare::PreparedApply;
 use super::{plan, preconditions};
 use crate::api_data::admission::AdmissionMode;
 use crate::api_data::contents;
-use crate::api_instances::impact;
+use crate::api_instances::{impact, own_files};
 use crate::api_jobs::submit;
 use crate::app::App;
 use crate::handler::api_error::ApiResult;
@@ -34,16 +34,22 @@ pub(crate) async fn apply(app: &App, request: &ApiRequest) -> ApiResult<Response
     let check = |s: &State| {
         let expected = prepared.authorize(s, request)?;
         let entries = impact::of(s, &DataAction::Apply(&prepared.spec));
-        impact::require_consent(request, &entries)?;
         let checked = || preconditions::checked_version(s, prepared.existing(s)?);
         ApiResult::Ok((expected.or_else(checked), entries))
     };
-    let (expected, data_impact) = app.control.read(check).await?;
-    if prepared.changes_volumes() {
+    let (expected, mut data_impact) = app.control.read(check).await?;
+    let files = own_files::impact(app, &[&prepared.spec], &[]).await;
+    data_impact.extend_from_slice(&files.entries);
+    impact::require_consent(request, &data_impact)?;
+    let changes_volumes = prepared.changes_volumes();
+    if changes_volumes {
         // The volumes are persistent, so nothing would remove them after a refusal.
         app.control
             .read(|s| prepared.dry_run(s, request, app.control.now()))
             .await?;
+    }
+    files.reserve_volumes(app).await?;
+    if changes_volumes {
         prepared.admit(app, request, AdmissionMode::Apply).await?;
     }
     let preview = app
@@ -54,13 +60,14 @@ pub(crate) async fn apply(app: &App, request: &ApiRequest) -> ApiResult<Response
     let reply = reply.map_err(|why| preconditions::command_error(request, why))?;
     let mut applied = outcome(app, request, reply).await?;
     applied.created = applied.workload.id == prepared.new_id;
-    applied.changed |= prepared.changes_volumes();
+    applied.changed |= changes_volumes;
     applied.warnings = prepared.warnings;
     if applied.changed {
         applied
             .warnings
             .extend(preview.gap.into_iter().chain(preview.warnings));
     }
+    applied.warnings.extend(files.warnings);
     applied.warnings.extend(DataImpactView::lines(&data_impact));
     applied.data_impact = data_impact;
     respond(&applied)

@@ -4,14 +4,15 @@ use axum::body::Body;
 use axum::http::Response;
 use prism_api::{DataImpactView, Op, ROUTES, RollbackBody, ScaleBody, WorkloadState, WorkloadView};
 use prism_state::{
-    Command, DataAction, RevisionRecord, State, WorkloadChange, WorkloadCommand, WorkloadRecord,
+    Command, DataAction, DiscardedReplica, RevisionRecord, State, WorkloadChange, WorkloadCommand,
+    WorkloadRecord,
 };
 use prism_types::{Reason, WorkloadId};
 use tokio::sync::OwnedMutexGuard;
 
 use super::{apply, preconditions, removed, revisions, view};
 use crate::api_data::secrets;
-use crate::api_instances::impact;
+use crate::api_instances::{impact, own_files};
 use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
@@ -40,12 +41,12 @@ pub(crate) async fn change(app: &App, request: &ApiRequest) -> ApiResult<Respons
         let workload = s.workload(id).ok_or_else(|| removed(id))?;
         let expected = preconditions::check(request, Some(workload))?;
         let warnings = resolve(s, workload, &mut change)?;
-        let entries = impact_of_change(s, id, &change).unwrap_or_default();
-        impact::require_consent(request, &entries)?;
         let checked = || preconditions::checked_version(s, workload);
-        ApiResult::Ok((expected.or_else(checked), warnings, entries))
+        ApiResult::Ok((expected.or_else(checked), warnings))
     };
-    let (expected, warnings, data_impact) = app.control.read(check).await?;
+    let (expected, warnings) = app.control.read(check).await?;
+    let (data_impact, lost_files) = impact_of_change(app, id, &change).await;
+    impact::require_consent(request, &data_impact)?;
     let reply = app
         .propose(
             request,
@@ -58,17 +59,30 @@ pub(crate) async fn change(app: &App, request: &ApiRequest) -> ApiResult<Respons
         .await;
     let reply = reply.map_err(|why| preconditions::command_error(request, why))?;
     let mut applied = apply::outcome(app, request, reply).await?;
-    applied.warnings = [warnings, DataImpactView::lines(&data_impact)].concat();
+    applied.warnings = [warnings, lost_files, DataImpactView::lines(&data_impact)].concat();
     applied.data_impact = data_impact;
     apply::respond(&applied)
 }
 
+/// The effects of a change on stored data, and its warnings about files outside volumes.
+pub(crate) async fn impact_of_change(
+    app: &App,
+    id: WorkloadId,
+    change: &WorkloadChange,
+) -> (Vec<DataImpactView>, Vec<String>) {
+    let found = app.control.read(|s| affected_data(s, id, change)).await;
+    let (mut entries, replicas) = found.unwrap_or_default();
+    let files = own_files::of_replicas(app, replicas).await;
+    entries.extend(files.entries);
+    (entries, files.warnings)
+}
+
 /// `None` if the change cannot affect data, or if the state will refuse it.
-pub(crate) fn impact_of_change(
+fn affected_data(
     state: &State,
     id: WorkloadId,
     change: &WorkloadChange,
-) -> Option<Vec<DataImpactView>> {
+) -> Option<(Vec<DataImpactView>, Vec<DiscardedReplica>)> {
     let workload = state.workload(id)?;
     let target = match change {
         WorkloadChange::Stop | WorkloadChange::Start => return None,
@@ -79,16 +93,23 @@ pub(crate) fn impact_of_change(
         }
     };
     let mut spec = revisions::spec_of(workload, target);
-    if let WorkloadChange::Scale(replicas) = change {
-        spec.replicas = Some(*replicas);
+    let mut number = Some(target.number);
+    match change {
+        WorkloadChange::Scale(_) if workload.policy.per_node => return None,
+        WorkloadChange::Scale(replicas) => spec.replicas = Some(*replicas),
+        WorkloadChange::Restart { .. } => number = None,
+        _ => {
+            if let Some(instance) = state.rollback_spec(workload, target) {
+                (spec.instance, number) = (instance, None);
+            }
+        }
     }
-    let action = match matches!(change, WorkloadChange::Restart { .. })
-        || target.number != workload.revision
-    {
-        true => DataAction::Replace(&spec),
-        false => DataAction::Scale(&spec),
+    let action = match number == Some(workload.revision) {
+        true => DataAction::Scale(&spec),
+        false => DataAction::Replace(&spec),
     };
-    Some(impact::of(state, &action))
+    let replicas = state.discarded_by_change(workload, &spec, number);
+    Some((impact::of(state, &action), replicas))
 }
 
 fn requested_change(request: &ApiRequest) -> ApiResult<WorkloadChange> {
@@ -121,7 +142,6 @@ fn resolve(
             if let Some(target) = state.revision(workload.id, workload.revision) {
                 *secret_versions = versions(target)?;
             }
-            warnings.extend(state.replacement_warning(workload, None));
         }
         WorkloadChange::Rollback { to } => {
             let target = match to {
@@ -138,10 +158,6 @@ fn resolve(
                 warnings.extend(crate::api_instances::apps::rollback_warnings(
                     state, workload, target,
                 ));
-                // The preview omits this warning for a stack's service.
-                if target.spec.service.stack.is_some() {
-                    warnings.extend(state.replacement_warning(workload, Some(target.number)));
-                }
             }
         }
         WorkloadChange::Scale(_) if workload.stopped => {

@@ -19,7 +19,7 @@ use super::prepare::PreparedApply;
 use super::view::node_name;
 use super::{count, network, preconditions, revisions};
 use crate::api_data::admission::VolumeChange;
-use crate::api_instances::impact;
+use crate::api_instances::{impact, own_files};
 use crate::api_jobs::submit;
 use crate::app::App;
 use crate::handler::api_error::ApiResult;
@@ -31,7 +31,11 @@ use crate::handler::workload_lookup::pinned_image;
 const WORKLOAD_FIELDS: [&str; 2] = ["replicas", "revision_id"];
 
 pub(crate) async fn plan(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
-    let prepared = PreparedApply::new(app, request).await?;
+    let mut prepared = PreparedApply::new(app, request).await?;
+    let files = own_files::impact(app, &[&prepared.spec], &[]).await;
+    for volume in &mut prepared.volumes {
+        volume.node = files.node_of(&volume.name).unwrap_or(volume.node);
+    }
     let spec = placeable_spec(&prepared);
     let read = |s: &State| {
         let reply = prepared.dry_run(s, request, app.control.now())?;
@@ -47,6 +51,8 @@ pub(crate) async fn plan(app: &App, request: &ApiRequest) -> ApiResult<Response<
         ApiResult::Ok((describe(s, &prepared, &reply, &preview)?, preview, held))
     };
     let (mut plan, preview, held) = app.control.read(read).await?;
+    plan.data_impact.extend(files.entries);
+    plan.warnings.extend(files.warnings);
     let waiting = held.as_ref().map_or(0, |it| it.0);
     let placed = app
         .control

@@ -127,7 +127,7 @@ impl BulkArgs {
 /// A change that needs no workload file.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum WorkloadAction {
-    Scale(u32),
+    Scale(u32, DataLossArgs),
     Stop,
     Start,
     Restart(DataLossArgs),
@@ -137,7 +137,7 @@ pub(super) enum WorkloadAction {
 impl WorkloadAction {
     fn verb(self) -> &'static str {
         match self {
-            Self::Scale(_) => "scaled",
+            Self::Scale(..) => "scaled",
             Self::Stop => "stopped",
             Self::Start => "started",
             Self::Restart(_) => "restarted",
@@ -154,7 +154,7 @@ impl WorkloadAction {
     ) -> Result<(), Failure> {
         let limit = TimeLimit::start(args.time_limit);
         let mut request = match self {
-            Self::Scale(replicas) => routes::WorkloadScale
+            Self::Scale(replicas, _) => routes::WorkloadScale
                 .json(&ScaleBody { replicas })
                 .untyped(),
             Self::Stop => routes::WorkloadStop.untyped(),
@@ -164,7 +164,7 @@ impl WorkloadAction {
                 .exact_json(&RollbackBody { revision })
                 .untyped(),
         };
-        if let Self::Restart(loss) | Self::Rollback(_, loss) = self {
+        if let Self::Scale(_, loss) | Self::Restart(loss) | Self::Rollback(_, loss) = self {
             request = loss.add_to(request, server).await;
         }
         let request = args.guard(request.at(name)).returning::<WorkloadApplied>();
@@ -173,7 +173,7 @@ impl WorkloadAction {
             out.note("to keep all files as `docker compose restart` does, use `workload stop` and `start`");
         }
         let mut goal = WaitGoal::of(&applied);
-        goal.expects_stopped = matches!(self, Self::Stop | Self::Scale(0));
+        goal.expects_stopped = matches!(self, Self::Stop | Self::Scale(0, _));
         args.finish(applied, self.verb(), goal, limit, server, out)
             .await
     }

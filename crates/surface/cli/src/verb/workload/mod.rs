@@ -104,6 +104,8 @@ pub enum WorkloadCommand {
         /// Number of replicas; applying a file that sets `replicas` overrides it
         replicas: u32,
         #[command(flatten)]
+        loss: DataLossArgs,
+        #[command(flatten)]
         change: ChangeArgs,
     },
     /// Stop workloads, keeping their files and logs
@@ -230,9 +232,10 @@ pub async fn run(command: WorkloadCommand, server: &Server, out: &CliOutput) -> 
         WorkloadCommand::Scale {
             workload,
             replicas,
+            loss,
             change,
         } => {
-            let action = WorkloadAction::Scale(replicas);
+            let action = WorkloadAction::Scale(replicas, loss);
             action.run(&workload, change, server, out).await?;
         }
         WorkloadCommand::Rollback {

@@ -1,0 +1,192 @@
+//! Tests what a change does to the files that replicas wrote outside volumes.
+
+use std::sync::Arc;
+
+use prism_spec::{NamedVolume, VolumePath, WorkloadSpec};
+use prism_state::{OwnFilesVerdict, SurveyedReplica, WorkloadChange};
+use prism_types::{Bytes, DatabaseKind, FileSample, OwnDatabase, OwnFiles, RolloutPhase};
+
+use crate::cluster::*;
+
+fn app(program: &str, fields: &str) -> WorkloadSpec {
+    spec_with(program, &format!("labels: {{deploy/origin: x}}\n{fields}"))
+}
+
+/// Adds a volume that the test nodes can mount.
+fn with_data(mut spec: WorkloadSpec) -> WorkloadSpec {
+    let volume = NamedVolume {
+        size: Some(Bytes(1 << 20)),
+        keep: true,
+        ..with_volume("a", "").instance.attached.volumes[0].clone()
+    };
+    let attached = &mut Arc::make_mut(&mut spec.instance).attached;
+    attached.volumes.push(volume);
+    spec
+}
+
+fn database(kind: DatabaseKind, path: &str, directory: Option<&str>) -> Option<OwnFiles> {
+    let databases = vec![OwnDatabase {
+        kind,
+        path: path.to_owned(),
+        directory: directory.map(str::to_owned),
+    }];
+    Some(OwnFiles {
+        databases,
+        ..OwnFiles::default()
+    })
+}
+
+fn orders() -> Option<OwnFiles> {
+    database(DatabaseKind::Sqlite, "/data/orders.db", Some("/data"))
+}
+
+/// The verdict on an update whose replicas all have `files`, and its losses as text.
+fn judge(
+    old: WorkloadSpec,
+    new: WorkloadSpec,
+    files: Option<OwnFiles>,
+) -> (OwnFilesVerdict, String) {
+    let state = TestCluster::running(&[8], old).state;
+    let replicas = state.discarded_by_apply(&new).into_iter();
+    let surveyed = replicas.map(|replica| SurveyedReplica {
+        usable_volumes: replica.new_volumes().map(|it| it.name.clone()).collect(),
+        files: files.clone(),
+        replica,
+    });
+    let verdict = OwnFilesVerdict::of(&Vec::from_iter(surveyed));
+    let losses = verdict.entries.iter().filter(|it| it.effect.is_loss());
+    let text = losses.map(|it| it.describe(&state)).collect();
+    (verdict, text)
+}
+
+#[test]
+fn only_replaced_and_removed_replicas_are_discarded() {
+    let state = TestCluster::running(&[8], spec("a", 2)).state;
+    for (program, replicas, count) in [("a", 2, 0), ("a", 3, 0), ("a", 1, 1), ("b", 2, 2)] {
+        let discarded = state.discarded_by_apply(&spec(program, replicas));
+        assert_eq!(discarded.len(), count, "{program} {replicas}");
+    }
+}
+
+#[test]
+fn a_refusal_suggests_the_directory_or_else_the_file() {
+    for (kind, path, directory, advice) in [
+        (
+            DatabaseKind::Sqlite,
+            "/data/a.db",
+            Some("/data"),
+            "--volume /data`",
+        ),
+        (
+            DatabaseKind::Sqlite,
+            "/app/a.db",
+            None,
+            "--volume /app/a.db`",
+        ),
+        (
+            DatabaseKind::Sqlite,
+            "/app/a",
+            None,
+            "--volume /app/a:file`",
+        ),
+        (
+            DatabaseKind::LevelDb,
+            "/a.db",
+            Some("/a.db"),
+            "--volume /a.db/`",
+        ),
+        (DatabaseKind::Redis, "/app/dump.rdb", None, "copy it out"),
+    ] {
+        let (_, text) = judge(app("a", ""), app("b", ""), database(kind, path, directory));
+        assert!(text.contains(advice), "{text}");
+    }
+}
+
+#[test]
+fn a_suggested_path_is_read_back_as_it_was_meant() {
+    for at in ["/data", "/data.db", "/root/.local"] {
+        for file in [false, true] {
+            let at = at.to_owned();
+            let path = VolumePath { at, file };
+            assert_eq!(VolumePath::parse(&path.to_string()), path);
+        }
+    }
+}
+
+#[test]
+fn other_workloads_get_only_a_warning() {
+    let (verdict, losses) = judge(spec("a", 1), spec("b", 1), orders());
+    assert_eq!(losses, "");
+    assert!(verdict.warnings.concat().contains("/data/orders.db"));
+}
+
+#[test]
+fn a_warning_needs_lost_or_unknown_files() {
+    let mut sample = FileSample::default();
+    for path in ["/a", "/b", "/c", "/d"] {
+        sample.add(path);
+    }
+    let written = OwnFiles {
+        others: [(String::new(), sample)].into(),
+        ..OwnFiles::default()
+    };
+    let warning = |files| judge(app("a", ""), app("b", ""), files).0.warnings.concat();
+    assert_eq!(warning(Some(OwnFiles::default())), "");
+    assert!(warning(Some(written)).ends_with("/a, /b, /c and 1 more."));
+    assert!(warning(None).contains("any files"));
+}
+
+#[test]
+fn a_new_volume_keeps_the_database() {
+    let (verdict, losses) = judge(app("a", ""), with_data(app("b", "")), orders());
+    assert_eq!((verdict.handovers.len(), &*losses), (1, ""));
+}
+
+#[test]
+fn a_new_volume_cannot_keep_the_databases_of_two_replicas() {
+    let (_, losses) = judge(app("a", "replicas: 2"), with_data(app("b", "")), orders());
+    assert!(losses.contains("replica 1") && !losses.contains("replica 0"));
+}
+
+#[test]
+fn a_new_volume_needs_consent_if_the_node_does_not_answer() {
+    let (_, losses) = judge(app("a", ""), with_data(app("b", "")), None);
+    assert!(losses.contains("cannot copy"), "{losses}");
+}
+
+#[test]
+fn the_old_replica_stops_before_anything_uses_its_new_volume() {
+    for update in [
+        "update: {before: [migrate]}",
+        "update: {order: start-first}",
+    ] {
+        let mut cluster = TestCluster::running(&[8], app("a", ""));
+        cluster.roll_out(with_data(app("b", update)));
+        assert_eq!(cluster.serving(), [(0, "b")]);
+        assert_eq!(cluster.max_active, 1);
+    }
+}
+
+fn assert_serves_old_code_with_volume(cluster: &TestCluster) {
+    assert_eq!(cluster.serving(), [(0, "a")]);
+    assert!(cluster.ready().all(|it| it.spec.has_node_data()));
+}
+
+#[test]
+fn an_automatic_rollback_keeps_the_new_volume() {
+    for (program, update) in [("crash", ""), ("b", "update: {before: [fail]}")] {
+        let mut cluster = TestCluster::running(&[8], app("a", ""));
+        cluster.roll_out(with_data(app(program, update)));
+        assert_eq!(cluster.phase(), RolloutPhase::RolledBack);
+        assert_serves_old_code_with_volume(&cluster);
+    }
+}
+
+#[test]
+fn a_requested_rollback_keeps_the_new_volume() {
+    let mut cluster = TestCluster::running(&[8], app("a", ""));
+    cluster.roll_out(with_data(app("b", "")));
+    cluster.change(WorkloadChange::Rollback { to: None });
+    cluster.settle();
+    assert_serves_old_code_with_volume(&cluster);
+}

@@ -1,0 +1,166 @@
+//! Asks nodes which files a change would discard with their replicas, and has new volumes take
+//! those files over.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use futures::StreamExt;
+use prism_api::DataImpactView;
+use prism_protocol::rpc;
+use prism_spec::{NamedVolume, WorkloadSpec};
+use prism_state::{
+    DiscardedReplica, FileHandover, OwnFilesVerdict, State, SurveyedReplica, unmet_constraint,
+};
+use prism_types::{Name, NodeId, Reason, WorkloadId};
+
+use crate::api_data::volumes;
+use crate::app::App;
+use crate::handler::api_error::{ApiError, ApiResult};
+
+const SURVEY_TIMEOUT: Duration = Duration::from_secs(10);
+const SURVEY_CONCURRENCY: usize = 16;
+/// The most replicas of a workload that are searched only for a warning.
+const WARNED_REPLICAS_MAX: usize = 32;
+
+/// The effects of a change on files outside volumes.
+#[derive(Default)]
+pub(crate) struct OwnFilesImpact {
+    /// For [`super::impact::require_consent`].
+    pub entries: Vec<DataImpactView>,
+    pub warnings: Vec<String>,
+    handovers: Vec<FileHandover>,
+}
+
+/// The effects of applying `specs` and deleting `removed` in one request. It changes nothing.
+pub(crate) async fn impact(
+    app: &App,
+    specs: &[&WorkloadSpec],
+    removed: &[WorkloadId],
+) -> OwnFilesImpact {
+    let find = |s: &State| {
+        let applied = specs.iter().flat_map(|spec| s.discarded_by_apply(spec));
+        let removed = removed.iter().flat_map(|id| s.discarded_by_removal(*id));
+        Vec::from_iter(applied.chain(removed))
+    };
+    of_replicas(app, app.control.read(find).await).await
+}
+
+pub(crate) async fn of_replicas(app: &App, mut replicas: Vec<DiscardedReplica>) -> OwnFilesImpact {
+    if replicas.is_empty() {
+        return OwnFilesImpact::default();
+    }
+    // A dependent can be both restarted and applied. The entry with new volumes must remain.
+    replicas.sort_by_key(|it| it.new_volumes().next().is_none());
+    let mut seen = BTreeSet::new();
+    replicas.retain(|it| seen.insert(it.id));
+    let deadline = tokio::time::Instant::now() + SURVEY_TIMEOUT;
+    let (mut counts, mut surveys) = (BTreeMap::<Name, usize>::new(), Vec::new());
+    for replica in replicas {
+        let count = counts.entry(replica.workload.clone()).or_default();
+        *count += 1;
+        let is_asked = replica.is_protected() || *count <= WARNED_REPLICAS_MAX;
+        surveys.push(async move {
+            let mut surveyed = SurveyedReplica {
+                replica,
+                files: None,
+                usable_volumes: BTreeSet::new(),
+            };
+            if is_asked {
+                let _else_unknown =
+                    tokio::time::timeout_at(deadline, ask(app, &mut surveyed)).await;
+            }
+            surveyed
+        });
+    }
+    let surveys = futures::stream::iter(surveys).buffered(SURVEY_CONCURRENCY);
+    let verdict = OwnFilesVerdict::of(&surveys.collect::<Vec<_>>().await);
+    let views = |s: &State| super::impact::views(s, verdict.entries);
+    OwnFilesImpact {
+        entries: app.control.read(views).await,
+        warnings: verdict.warnings,
+        handovers: verdict.handovers,
+    }
+}
+
+fn key_of(namespace: &Name, volume: &NamedVolume) -> String {
+    NamedVolume::key(namespace, &volume.name, None)
+}
+
+/// Sets `files` last, so that a replica with an incomplete answer counts as unknown.
+async fn ask(app: &App, surveyed: &mut SurveyedReplica) -> Option<()> {
+    let replica = &surveyed.replica;
+    let knows_call = |s: &State| Some(s.node(replica.node)?.record().supports_own_files());
+    if !replica.spec.kind.has_overlay_root() || !app.control.read(knows_call).await? {
+        return None;
+    }
+    if replica.is_protected() {
+        app.await_node(replica.node).await;
+    }
+    let (node, id) = (app.control.node(replica.node)?, replica.id);
+    let mut groups = Vec::new();
+    for volume in replica.new_volumes() {
+        groups.push(volume.at.clone());
+        let key = key_of(&replica.spec.namespace, volume);
+        let read = |s: &State| (can_host(s, replica, &key), volumes::find(s, &key).is_some());
+        let (is_possible, exists) = app.control.read(read).await;
+        let call = rpc::CanInheritFiles { key, source: id };
+        if is_possible && (!exists || node.call(call).await.ok()?) {
+            surveyed.usable_volumes.insert(volume.name.clone());
+        }
+    }
+    surveyed.files = node.call(rpc::SurveyOwnFiles { id, groups }).await.ok()?;
+    Some(())
+}
+
+/// Whether the replica's node can have the volume `key`, and run the new spec with it.
+fn can_host(state: &State, replica: &DiscardedReplica, key: &str) -> bool {
+    let (attached, node) = (&replica.next.attached, replica.node);
+    let mut keys = attached.volumes.iter().filter_map(|it| it.managed.as_ref());
+    keys.all(|key| volumes::find(state, key).is_none_or(|found| found.0 == node))
+        && volumes::reject_lost(state, key).is_ok()
+        && volumes::replacement_conflict(state, key, node).is_none()
+        && state
+            .node(node)
+            .is_some_and(|node| unmet_constraint(node.record(), attached).is_none())
+}
+
+impl OwnFilesImpact {
+    /// The node on which a new volume must be created, if it takes over a replica's files.
+    pub(crate) fn node_of(&self, volume: &Name) -> Option<NodeId> {
+        let found = self.handovers.iter().find(|it| it.volume.name == *volume);
+        found.map(|it| it.node)
+    }
+
+    /// Creates the volumes that take over files, and reserves them for their replicas. Call this
+    /// after the consent check, and before admission creates the other volumes.
+    pub(crate) async fn reserve_volumes(&self, app: &App) -> ApiResult<()> {
+        for handover in &self.handovers {
+            let (volume, node) = (&handover.volume, handover.node);
+            let key = key_of(&handover.namespace, volume);
+            let _guard = app.volumes.lock().await;
+            if app.control.read(|s| volumes::find(s, &key)).await.is_none() {
+                let size = volume.size.unwrap_or_default();
+                let place = |s: &State| volumes::place(s, &[node], &handover.namespace, size.0);
+                app.control.read(place).await?;
+                volumes::change(app, node, &key, Some(size)).await?;
+            }
+            let failed = |why: &str| {
+                let message = format!(
+                    "volume {} cannot take over the files of instance {}: {why}; try again",
+                    volume.name, handover.source
+                );
+                ApiError::new(Reason::Conflict, message)
+            };
+            let service = app.control.node(node);
+            let service = service.ok_or_else(|| failed("its node is not responding"))?;
+            let call = rpc::InheritFiles {
+                key,
+                source: handover.source,
+                at: volume.at.clone(),
+                is_file: volume.file,
+            };
+            service.call(call).await.map_err(|e| failed(&e.message))?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,112 @@
+//! Tests that an app's database is not discarded without consent, and that a new volume keeps it.
+
+use prism_e2e::cluster::{LOOPBACK, Worker, nodes, token};
+use prism_e2e::{Server, until};
+use serde_json::{Value, json};
+
+/// Writes a row when it is told to stop, and leaves that row in the write-ahead log.
+const PROGRAM: &str = "import os, signal, sqlite3
+def stop(*_):
+    db = sqlite3.connect('db.sqlite3', isolation_level=None)
+    db.execute('insert into notes values (?)', ['stop ' + os.environ['PRISM_REVISION']])
+    os._exit(0)
+signal.signal(signal.SIGTERM, stop)
+open('/tmp/ready', 'w')
+signal.pause()";
+const QUERY: &str = "import sqlite3, sys
+db = sqlite3.connect('db.sqlite3', isolation_level=None)
+for sql in sys.argv[1:]: print(*(row[0] for row in db.execute(sql)), sep=',')";
+
+/// An app that has written a database beside its code.
+fn running_app(server: &Server) -> Value {
+    let spec = json!({
+        "workload": "shop",
+        "labels": {"deploy/origin": "test"},
+        "command": ["python3", "-c", PROGRAM],
+        "health": {"command": ["test", "-e", "/tmp/ready"], "interval": "100ms"},
+        "update": {"min_healthy": "1ms"},
+    });
+    apply(server, &spec, &[], 0);
+    let create = "create table notes as select 'first' as text";
+    query(server, "shop", &["pragma journal_mode=wal", create]);
+    spec
+}
+
+fn apply(server: &Server, spec: &Value, flags: &[&str], status: i32) -> String {
+    let file = server.place.write("app.yaml", &spec.to_string());
+    let args = [&["workload", "apply", &file], flags].concat();
+    server.ctl(&args).expect(status).stderr
+}
+
+fn query(server: &Server, workload: &str, statements: &[&str]) -> String {
+    let target = format!("workload/{workload}");
+    let args = [&["exec", &target, "--", "python3", "-c", QUERY], statements].concat();
+    server.ctl(&args).expect(0).stdout.trim().to_owned()
+}
+
+fn file_volume() -> Value {
+    json!([{"name": "db", "at": "/work/db.sqlite3", "file": true, "size": "8Mi", "keep": true}])
+}
+
+#[test]
+fn a_refused_update_names_the_volume_that_survives_a_failed_rollout() {
+    let server = Server::start();
+    let mut spec = running_app(&server);
+    let refusal = server
+        .ctl(&["workload", "restart", "shop"])
+        .expect(1)
+        .stderr;
+    let command = "prismctl deploy --name shop --no-build --volume /work/db.sqlite3";
+    assert!(refusal.contains(command), "{refusal}");
+    server.ctl(&["workload", "scale", "shop", "0"]).expect(1);
+
+    spec["volumes"] = file_volume();
+    let migrate = "insert into notes values ('hook')";
+    spec["update"]["before"] = json!(["python3", "-c", QUERY, migrate, "not sql"]);
+    apply(&server, &spec, &[], 1);
+    let rows = query(&server, "shop", &["select * from notes"]);
+    assert_eq!(rows, "first,stop 1,hook");
+
+    let notes = server
+        .ctl(&["workload", "restart", "shop"])
+        .expect(0)
+        .stderr;
+    assert!(!notes.contains("outside volumes"), "{notes}");
+}
+
+#[test]
+fn a_volume_gets_the_final_database_after_a_crash_of_the_daemon() {
+    let mut server = Server::start();
+    let mut spec = running_app(&server);
+    server.ctl(&["workload", "stop", "shop"]).expect(0);
+    spec["volumes"] = file_volume();
+    // The stopped replica is not replaced yet, so the volume is only reserved for its files.
+    apply(&server, &spec, &[], 0);
+    server.kill();
+    server.restart();
+    until("the app to start", || {
+        let started = server.ctl(&["workload", "start", "shop"]);
+        started.stdout.contains("1/1 ready").then_some(())
+    });
+    let rows = query(&server, "shop", &["select * from notes"]);
+    assert_eq!(rows, "first,stop 1");
+}
+
+#[test]
+fn a_new_volume_is_created_on_the_node_of_the_database() {
+    let server = Server::start_with(&[LOOPBACK]);
+    let own = nodes(&server)[0]["name"].clone();
+    let own = own.as_str().expect("a name");
+    let (secret, address) = token(&server, &[]);
+    let mut worker = Worker::new("w1");
+    worker.join(&server, &address, &secret, &[]);
+    server.ctl(&["node", "cordon", own]).expect(0);
+    let mut spec = running_app(&server);
+    server.ctl(&["node", "uncordon", own]).expect(0);
+    spec["volumes"] = file_volume();
+    apply(&server, &spec, &[], 0);
+    let volumes = server.ctl(&["volume", "ls"]).expect(0).stdout;
+    assert!(volumes.contains("w1"), "{volumes}");
+    let rows = query(&server, "shop", &["select * from notes"]);
+    assert_eq!(rows, "first,stop 1");
+}

@@ -93,6 +93,10 @@ fn instance(top: &Cursor<'_>, name: &Name, external: bool) -> Result<InstanceSpe
         program.ignore_image_health = true;
         program.ignore_image_volumes = true;
     }
+    if spec.file_mounts().next().is_some() {
+        let message = "only a workload can keep one file in a volume; mount a directory";
+        return Err(top.error_below("volumes", message.to_owned()));
+    }
     let attached = &spec.attached;
     let reserved = (attached.paths.iter().map(|volume| ("volumes", &volume.at)))
         .chain(

@@ -47,7 +47,7 @@ wire! {
         pub network: Option<Vec<String>>,
         /// CPU limit of a step. Default: all of the node's CPUs.
         pub cpu: Option<MilliCpu>,
-        /// Memory limit of a step. Default: half of the free memory, at most `8Gi`.
+        /// Memory that a step reserves, and its limit. Default: it reserves `64Mi` and may use 75% of the node's memory, from `1Gi` to `8Gi`.
         pub memory: Option<Bytes>,
         /// Limit on the files that a step writes. Default: `10Gi`, or half of the free disk quota.
         pub disk: Option<Bytes>,

@@ -134,10 +134,29 @@ fn a_step_is_lost_with_its_node() {
 }
 
 #[test]
-fn other_builds_do_not_shrink_the_default_limits() {
+fn reservations_shrink_only_the_default_reservation() {
     let mut w = two_builds();
-    w.ok(step(1, 2048));
-    assert_eq!(default_limits(&w).memory, Bytes::mib(2048));
+    let reservation = |w: &World| w.state.node(node_id(0)).unwrap().build_step_reservation();
+    assert_eq!(reservation(&w), Bytes::mib(64));
+    w.ok(step(1, 4090));
+    assert_eq!(reservation(&w), Bytes::mib(6));
+    assert_eq!(default_limits(&w).memory, Bytes::mib(3072));
+}
+
+#[test]
+fn steps_with_the_default_memory_wait_only_when_builds_fill_the_node() {
+    let mut w = two_builds();
+    let mut spec = template(default_limits(&w));
+    spec.requests.memory = Bytes::mib(64);
+    let start =
+        |n: u64| BuildCommand::StartStep(Id(n.into()), sandbox_id(n), Arc::new(spec.clone()));
+    (3..=5).for_each(|n| create(&mut w, n));
+    for n in 1..=4 {
+        w.ok(start(n));
+    }
+    assert!(w.err(start(5)).retryable);
+    w.report_phase(sandbox_id(1), 1, InstancePhase::Exited(success()));
+    w.ok(start(5));
 }
 
 #[test]

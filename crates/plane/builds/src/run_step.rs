@@ -81,17 +81,21 @@ async fn start(
     let (mut pause, mut reported) = (RETRY.first, String::new());
     loop {
         let mut sandbox = task.request.sandbox.clone();
-        let limits = |state: &State| {
-            Some(state.build_step_limits(
-                &sandbox.namespace,
-                state.node(task.node.id)?,
-                sandbox.resources,
-            ))
+        let defaults = |state: &State| {
+            let node = state.node(task.node.id)?;
+            let limits = state.build_step_limits(&sandbox.namespace, node, sandbox.resources);
+            Some((limits, node.build_step_reservation()))
         };
-        let limits = task.control().read(limits).await;
-        sandbox.resources = limits.unwrap_or(sandbox.resources);
-        let spec = InstanceSpec::for_build_step(&sandbox, step, inputs);
-        let spec = Arc::new(spec.map_err(|why| Rejection::new(Reason::Invalid, why))?);
+        let defaults = task.control().read(defaults).await;
+        sandbox.resources = defaults.map_or(sandbox.resources, |(limits, _)| limits);
+        let mut spec = InstanceSpec::for_build_step(&sandbox, step, inputs)
+            .map_err(|why| Rejection::new(Reason::Invalid, why))?;
+        if let Some((_, reserved)) = defaults
+            && task.request.sandbox.resources.memory.0 == 0
+        {
+            spec.requests.memory = reserved;
+        }
+        let spec = Arc::new(spec);
         let obstacle = match task
             .propose(BuildCommand::StartStep(task.id, instance, spec))
             .await
@@ -122,6 +126,13 @@ fn check_exit(state: &State, id: InstanceId) -> Result<(), Rejection> {
     let (limits, detail) = (instance.spec.resources, &instance.message);
     let (reason, message) = match instance.reason {
         None if instance.has_succeeded() => return Ok(()),
+        Some(Reason::OutOfMemory) if instance.spec.reserves().memory < limits.memory => (
+            Reason::OutOfMemory,
+            format!(
+                "the command exceeded its memory limit of {} or the node's free memory (out_of_memory); reserve what it needs with `prismctl build --memory`",
+                limits.memory
+            ),
+        ),
         Some(Reason::OutOfMemory) => (
             Reason::OutOfMemory,
             format!(

@@ -30,8 +30,13 @@ pub(super) fn start(
     d.actor.clone_from(&build.owner);
     check_instance_host_access(d, spec)?;
     admit_instance(d.state, spec)?;
-    let node = d.require_node(build.node)?.record();
-    check_node(node, spec)?;
+    let node = d.require_node(build.node)?;
+    check_node(node.record(), spec)?;
+    if d.state.has_too_many_builds(node, spec) {
+        let message = format!("node {} is busy with other builds", node.record().name);
+        return Err(Rejection::retryable(Reason::NoPlacement, message));
+    }
+    let node = node.record();
     let record = instance::pending(d, step, Parent::Build { id }, Arc::clone(spec));
     AllowanceCheck::admit_sandbox(d, &record)?;
     start_instance(d, &record, node.id, "its build runs on this node").map_err(|why| {

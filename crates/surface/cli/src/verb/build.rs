@@ -56,7 +56,7 @@ pub struct BuildArgs {
     /// CPU limit of each step [default: all of the node's CPUs]
     #[arg(long)]
     cpu: Option<MilliCpu>,
-    /// Memory limit of each step [default: half of the free memory, at most 8Gi]
+    /// Memory to reserve for each step, and its limit [default: reserve 64Mi; limit to 75% of the node's memory, from 1Gi to 8Gi]
     #[arg(long)]
     memory: Option<Bytes>,
     /// Limit on the files that each step writes, such as 20Gi

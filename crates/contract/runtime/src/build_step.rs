@@ -13,15 +13,27 @@ pub struct BuildSettings {
     pub mounts: Vec<BuildMount>,
     /// The total size above which the caches count against the disk limit.
     pub cache_allowance: Bytes,
+    /// The step may use memory that it has not reserved. When the node runs out, the kernel must
+    /// kill the step before any other work.
+    #[serde(default)]
+    pub is_overcommitted: bool,
 }
 
 impl BuildSettings {
     /// The host directories of the cache mounts.
     pub fn cache_dirs(&self) -> impl Iterator<Item = &Path> {
         self.mounts.iter().filter_map(|mount| match &mount.source {
-            BuildMountSource::Cache { dir, .. } => Some(dir.as_path()),
+            BuildMountSource::Cache { dir, .. } | BuildMountSource::SeededCache { dir, .. } => {
+                Some(dir.as_path())
+            }
             BuildMountSource::Layers { .. } => None,
         })
+    }
+
+    /// Whether a cache starts with files.
+    pub fn has_seeded_cache(&self) -> bool {
+        let mut sources = self.mounts.iter().map(|mount| &mount.source);
+        sources.any(|source| matches!(source, BuildMountSource::SeededCache { .. }))
     }
 }
 
@@ -54,5 +66,14 @@ pub enum BuildMountSource {
         mode: u32,
         /// The user and group of a new cache.
         owner: (u32, u32),
+    },
+    /// A cache that is filled while it is empty, with the files, owner and mode of a directory.
+    SeededCache {
+        /// An existing host directory, in which the runtime creates the cache on first use.
+        dir: PathBuf,
+        /// Host directories, topmost first.
+        layers: Vec<PathBuf>,
+        /// The directory to copy. Symbolic links are resolved within the layers.
+        path: PathBuf,
     },
 }

@@ -5,6 +5,7 @@
 //! is known. Where Docker's builders differ, the crate follows BuildKit.
 
 mod config;
+mod download;
 mod error;
 mod expand;
 mod graph;
@@ -21,6 +22,7 @@ mod variables;
 mod wildcard;
 
 pub use config::{HOST_BASE_LABEL, HealthCheck, HistoryEntry, ImageConfig};
+pub use download::Download;
 pub use error::{DockerfileError, ErrorKind};
 pub use graph::MAX_STAGES;
 pub use ignore::IgnoreRules;
@@ -28,8 +30,8 @@ pub use mode::ModeChange;
 pub use options::{PlanOptions, oci_architecture};
 pub use plan::{BuildPlan, EvaluatedStage, PlannedStage};
 pub use step::{
-    BaseImage, BindMount, BuildStep, CacheMount, CacheSharing, CopyStep, FileSource, InlineFile,
-    RunMount, RunStep, SecretMount, StepAction, WorkdirStep,
+    BaseImage, BindMount, BuildStep, CacheMount, CacheSeed, CacheSharing, CopyStep, FileSource,
+    InlineFile, RunMount, RunStep, SecretMount, StepAction, WorkdirStep,
 };
 pub use syntax::{MAX_DOCKERFILE_BYTES, MAX_INSTRUCTIONS, decode_text};
 pub use wildcard::{has_wildcard, recursive_wildcard_matches, wildcard_matches};

@@ -44,6 +44,7 @@ pub struct BuildPlan {
     architecture: Option<String>,
     ports: Vec<u16>,
     unused_args: Vec<String>,
+    needs_format_5: bool,
     /// The variables at the end of each evaluated stage, which its children inherit.
     scopes: BTreeMap<usize, VariableScope>,
 }
@@ -81,6 +82,7 @@ impl BuildPlan {
             architecture,
             ports: Vec::new(),
             unused_args,
+            needs_format_5: false,
             scopes: BTreeMap::new(),
         };
         plan.preview()?;
@@ -97,6 +99,7 @@ impl BuildPlan {
             };
             let evaluated = self.evaluate_on(stage.index, base)?;
             self.stages[position].steps = evaluated.steps.len();
+            self.needs_format_5 |= evaluated.steps.iter().any(|it| it.action.needs_format_5());
             self.ports = evaluated.config.tcp_ports();
             configs.insert(stage.index, evaluated.config);
         }
@@ -122,6 +125,11 @@ impl BuildPlan {
     /// The target's TCP ports, without those of its base image.
     pub fn exposed_ports(&self) -> Vec<u16> {
         self.ports.clone()
+    }
+
+    /// Whether an expected step [needs data format 5](crate::StepAction::needs_format_5).
+    pub fn needs_format_5(&self) -> bool {
+        self.needs_format_5
     }
 
     /// Describes input that is valid but probably a mistake.

@@ -24,6 +24,8 @@ pub enum FileSource {
     Stage(usize),
     /// An image reference, as written.
     Image(String),
+    /// The result of a download.
+    Download(crate::Download),
 }
 
 /// One instruction that can add a layer.
@@ -57,6 +59,16 @@ impl StepAction {
             Self::Copy(copy) if !copy.sources.is_empty() => vec![&copy.from],
             Self::Run(run) => run.mounts.iter().filter_map(RunMount::source).collect(),
             Self::Copy(_) | Self::Workdir(_) => Vec::new(),
+        }
+    }
+
+    /// Whether nodes and servers from before data format 5 cannot decode the step.
+    pub fn needs_format_5(&self) -> bool {
+        let is_seeded = |mount: &RunMount| matches!(mount, RunMount::SeededCache(..));
+        match self {
+            Self::Copy(copy) => matches!(copy.from, FileSource::Download(_)),
+            Self::Run(run) => run.mounts.iter().any(is_seeded),
+            Self::Workdir(_) => false,
         }
     }
 }
@@ -149,6 +161,10 @@ pub enum RunMount {
         /// The contents.
         contents: String,
     },
+    /// `type=cache` with `from=`.
+    SeededCache(CacheMount, CacheSeed),
+    /// The program that carries out a [`Download`](crate::Download).
+    Downloader,
 }
 
 impl RunMount {
@@ -156,6 +172,7 @@ impl RunMount {
     pub fn source(&self) -> Option<&FileSource> {
         match self {
             Self::Bind(bind) => Some(&bind.from),
+            Self::SeededCache(_, seed) => Some(&seed.from),
             _ => None,
         }
     }
@@ -191,6 +208,15 @@ pub struct CacheMount {
     pub uid: u32,
     /// The group of a new cache directory.
     pub gid: u32,
+}
+
+/// The directory whose files a new cache starts with.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CacheSeed {
+    /// The tree that holds `source`.
+    pub from: FileSource,
+    /// A normalised path relative to the root of `from`, which is `.`.
+    pub source: String,
 }
 
 /// The behaviour of a cache mount that another step is using.

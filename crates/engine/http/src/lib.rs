@@ -5,6 +5,7 @@
 
 mod address_policy;
 mod connector;
+mod download;
 mod no_proxy;
 mod post;
 mod proxy;
@@ -26,6 +27,7 @@ use ureq::{Agent, Body};
 
 pub use address_policy::AddressPolicy;
 pub use connector::{Connector, RequestSender, Socket, Stream, TlsRequired, authority, is_local};
+pub use download::download;
 pub use no_proxy::NoProxy;
 pub use post::{Destination, PostResponse};
 pub use proxy::{ProxyEndpoint, ProxyVariables};

@@ -62,6 +62,7 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 const EXIT_POLLS_MAX: u32 = 1_000;
 
 const NO_BUILDS: &str = "this node's supervisor is too old for build steps and images built on `host`; restart prismd while the node is idle";
+const NO_CACHE_SEEDS: &str = "this node's supervisor is too old for from= on a cache mount; restart prismd while the node is idle";
 
 type PendingReplies = HashMap<u64, SyncSender<Result<QueryResponse, RuntimeError>>>;
 
@@ -79,6 +80,7 @@ struct ClientShared {
     freezes: Mutex<HashMap<RunId, usize>>,
     closed: AtomicBool,
     supports_builds: AtomicBool,
+    supports_cache_seeds: AtomicBool,
     /// Set when the reader thread has exited.
     reader_exited: Mutex<bool>,
     /// This process's initial CPU affinity.
@@ -159,6 +161,7 @@ struct EstablishedSocket {
     incarnation: u64,
     runs_lost: bool,
     supports_builds: bool,
+    supports_cache_seeds: bool,
 }
 
 fn connect(
@@ -233,6 +236,7 @@ fn handshake(mut socket: UnixStream) -> io::Result<Result<EstablishedSocket, Str
         life: incarnation,
         lost: runs_lost,
         builds: supports_builds,
+        cache_seeds: supports_cache_seeds,
     } = version.read_reply(&mut socket)?
     else {
         return Err(io::Error::other("the supervisor did not send a handshake"));
@@ -244,6 +248,7 @@ fn handshake(mut socket: UnixStream) -> io::Result<Result<EstablishedSocket, Str
         incarnation,
         runs_lost,
         supports_builds,
+        supports_cache_seeds,
     }))
 }
 
@@ -287,6 +292,7 @@ impl ProcessRuntime {
             freezes: Mutex::default(),
             closed: AtomicBool::new(false),
             supports_builds: AtomicBool::new(false),
+            supports_cache_seeds: AtomicBool::new(false),
             reader_exited: Mutex::new(false),
             cpus: processors::current_affinity(),
             affinity_restricted: AtomicBool::new(false),
@@ -314,6 +320,11 @@ impl ProcessRuntime {
     fn unsupported_reason(&self, launch: &Launch) -> Option<&'static str> {
         if launch.service.is_some() && !self.supports_workloads() {
             return Some(ServiceLink::UNSUPPORTED);
+        }
+        if launch.build_step().is_some_and(|it| it.has_seeded_cache())
+            && !self.shared.supports_cache_seeds.load(Ordering::Acquire)
+        {
+            return Some(NO_CACHE_SEEDS);
         }
         let needs_builds =
             launch.build_step().is_some() || matches!(launch.image, Image::OverHost(_));
@@ -416,6 +427,8 @@ impl ClientShared {
         let reader = connected.socket.try_clone().map_err(unavailable)?;
         self.supports_builds
             .store(connected.supports_builds, Ordering::Release);
+        self.supports_cache_seeds
+            .store(connected.supports_cache_seeds, Ordering::Release);
         *self.writer() = Some((writer, connected.version));
         Ok((reader, connected.version))
     }

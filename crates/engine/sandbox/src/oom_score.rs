@@ -62,3 +62,9 @@ pub fn raise() {
     // On failure, the kernel kills the largest process.
     let _ = std::fs::write(SCORE_PATH, score.min(SCORE_MAX).to_string());
 }
+
+/// Makes the kernel kill this process and its future children first when the node runs out of memory.
+pub fn become_first_victim() {
+    // On failure, the kernel kills the largest process.
+    let _ = std::fs::write(SCORE_PATH, SCORE_MAX.to_string());
+}

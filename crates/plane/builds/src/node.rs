@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use prism_control::Control;
 use prism_protocol::{NodeCall, NodeRpc, rpc};
-use prism_state::State;
+use prism_state::{DataFormat, State};
 use prism_types::{Backoff, Id, NodeId, NodeState, Reason, Rejection};
 use tokio::time::{sleep, timeout};
 
@@ -42,6 +42,22 @@ impl BuildNode {
             Reason::Lost,
             format!("{problem} during the build; build again"),
         ))
+    }
+
+    /// Refuses a step that the node or a server could not decode.
+    pub fn check_format_5(&self, state: &State) -> Result<(), Rejection> {
+        let outdated = state
+            .node(self.id)
+            .map(|node| node.record())
+            .filter(|node| DataFormat::from_reported(node.facts.data_format) < DataFormat::Turns);
+        let fix = match outdated {
+            Some(node) => format!("upgrade node {}", node.name),
+            None if state.data_format() < DataFormat::Turns => "upgrade all servers".to_owned(),
+            None => return Ok(()),
+        };
+        let message =
+            format!("ADD from a URL and from= on a cache mount need a newer Prism; {fix}");
+        Err(Rejection::new(Reason::Unsupported, message))
     }
 
     pub async fn call<C: NodeCall>(&self, call: impl Fn() -> C) -> Result<C::Response, Rejection> {

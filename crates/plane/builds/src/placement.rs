@@ -32,8 +32,10 @@ pub(crate) fn choose<'a>(
             .build_step_limits(namespace, node, Default::default())
             .memory;
         let builds = earlier.iter().filter(|it| it.node == record.id);
+        let format = DataFormat::from_reported(record.facts.data_format);
         (
-            DataFormat::from_reported(record.facts.data_format) >= DataFormat::Volumes,
+            format >= DataFormat::Volumes,
+            format >= DataFormat::Turns || !plan.needs_format_5(),
             // A name with a digest rules out no node, although it may be that of a loaded image.
             pinned
                 .iter()

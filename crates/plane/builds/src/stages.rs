@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use prism_api::BuildEventKind;
 use prism_dockerfile::{
-    BaseImage, BuildPlan, BuildStep, FileSource, ImageConfig, PlannedStage, StepAction,
+    BaseImage, BuildPlan, BuildStep, Download, FileSource, ImageConfig, PlannedStage, StepAction,
 };
 use prism_protocol::{BuildStepRequest, DataCall, rpc};
 use prism_types::image_build::{BuildBase, StageRoot, StepOutcome};
@@ -194,23 +194,45 @@ impl StageBuilder<'_> {
     async fn step(&mut self, step: &BuildStep, root: &StageRoot) -> Result<StageRoot, Rejection> {
         let (task, started) = (self.task, Instant::now());
         task.report(BuildEventKind::Step, &step.text);
-        let request = Box::new(BuildStepRequest {
-            sources: self.sources(&step.action).await?,
-            namespace: task.request.namespace().clone(),
-            context: task.request.body.context.clone().unwrap_or_default(),
-            root: root.clone(),
-            action: step.action.clone(),
-            no_cache: task.request.body.no_cache == Some(true),
-        });
+        if step.action.needs_format_5() {
+            task.control()
+                .read(|state| task.node.check_format_5(state))
+                .await?;
+        }
+        let mut request = self.request(root.clone(), step.action.clone());
+        request.sources = self.sources(&step.action).await?;
+        let (root, is_cached) = self.apply(request).await?;
+        match is_cached {
+            true => task.report(BuildEventKind::Cached, ""),
+            false => task.report(
+                BuildEventKind::Done,
+                &format!("{:.1}s", started.elapsed().as_secs_f64()),
+            ),
+        }
+        Ok(root)
+    }
+
+    fn request(&self, root: StageRoot, action: StepAction) -> Box<BuildStepRequest> {
+        let request = &self.task.request;
+        Box::new(BuildStepRequest {
+            sources: Vec::new(),
+            namespace: request.namespace().clone(),
+            context: request.body.context.clone().unwrap_or_default(),
+            root,
+            action,
+            no_cache: request.body.no_cache == Some(true),
+        })
+    }
+
+    /// Returns the stage after the step, and whether it came from the cache.
+    async fn apply(&self, request: Box<BuildStepRequest>) -> Result<(StageRoot, bool), Rejection> {
+        let task = self.task;
         let call = || rpc::ApplyBuildStep {
             build: task.id,
             step: request.clone(),
         };
-        let root = match (task.node.wait_for(call).await?, &step.action) {
-            (StepOutcome::Cached(root), _) => {
-                task.report(BuildEventKind::Cached, "");
-                return Ok(root);
-            }
+        let root = match (task.node.wait_for(call).await?, &request.action) {
+            (StepOutcome::Cached(root), _) => return Ok((root, true)),
             (StepOutcome::Built(root), _) => root,
             (StepOutcome::NeedsRun(key, context), StepAction::Run(run)) => {
                 let mut request = request.clone();
@@ -219,11 +241,15 @@ impl StageBuilder<'_> {
             }
             (StepOutcome::NeedsRun(..), _) => return Err(prism_protocol::invalid_response()),
         };
-        task.report(
-            BuildEventKind::Done,
-            &format!("{:.1}s", started.elapsed().as_secs_f64()),
-        );
-        Ok(root)
+        Ok((root, false))
+    }
+
+    /// Without a checksum, only a new download shows whether the file has changed.
+    async fn download(&self, download: &Download) -> Result<StageRoot, Rejection> {
+        let host = self.open(None).await?.root;
+        let mut request = self.request(host, StepAction::Run(download.step()));
+        request.no_cache |= download.checksum.is_none();
+        Ok(self.apply(request).await?.0)
     }
 
     async fn sources(
@@ -232,7 +258,7 @@ impl StageBuilder<'_> {
     ) -> Result<Vec<(FileSource, StageRoot)>, Rejection> {
         let mut roots = Vec::new();
         for source in action.sources() {
-            let image = match source {
+            let root = match source {
                 FileSource::Context if self.task.request.body.context.is_some() => continue,
                 FileSource::Context => {
                     return Err(Rejection::new(
@@ -240,10 +266,11 @@ impl StageBuilder<'_> {
                         "the build has no `context` to read",
                     ));
                 }
-                FileSource::Stage(index) => self.stage(*index)?,
-                FileSource::Image(name) => self.image(name).await?,
+                FileSource::Stage(index) => self.stage(*index)?.root,
+                FileSource::Image(name) => self.image(name).await?.root,
+                FileSource::Download(download) => Box::pin(self.download(download)).await?,
             };
-            roots.push((source.clone(), image.root));
+            roots.push((source.clone(), root));
         }
         Ok(roots)
     }

@@ -94,4 +94,5 @@ pub use worker_status::{is_running, worker_capabilities, worker_without_session}
 pub fn maybe_helper_process() {
     prism_worker::maybe_prepare_volume();
     prism_worker::maybe_directory_helper();
+    prism_worker::maybe_download();
 }

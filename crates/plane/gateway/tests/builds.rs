@@ -76,7 +76,7 @@ async fn bad_input_is_refused_before_a_build_exists() {
     for (field, value, expected) in [
         (
             "dockerfile",
-            json!("FROM scratch\nRUN a\nRUN --mount=type=ssh b\n"),
+            json!("FROM scratch\nRUN a\nRUN --mount=type=ssh,required b\n"),
             "Dockerfile:3: ",
         ),
         ("name", json!("Web"), "not an image name"),

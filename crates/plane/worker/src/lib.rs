@@ -47,6 +47,7 @@ mod version_files;
 use prism_logs::segments as logs;
 
 pub use borrowed::{BorrowedConfig, Departure, DepartureState, LeaveNotice};
+pub use builds::maybe_download;
 pub use config::{Config, UnsandboxedFallback};
 pub use disk::Disk;
 pub use facts::{Meter, capacity, facts, memory, unsandboxable_tasks};

@@ -1,5 +1,5 @@
 start_server
-for instruction in 'COPPY a b' 'RUN --mount=type=ssh true' 'ADD http://127.0.0.1/file /' 'RUN <<END' \
+for instruction in 'COPPY a b' 'RUN --mount=type=ssh,required true' 'ADD http://127.0.0.1/a.git /' 'RUN <<END' \
     'RUN --mount=type=secret,id=absent,required true'; do
     dockerfile 'RUN true' "$instruction"; fails Dockerfile:3 build
 done

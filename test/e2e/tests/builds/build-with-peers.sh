@@ -10,6 +10,7 @@ mkdir -p context/{tree/{empty,private},.git,logs/deep} docker buildah
     chmod 755 tree/tool; chmod 600 tree/private/key; chmod 750 tree/private; chmod 664 b.txt
     ln -s tool tree/relative; ln -s /nowhere tree/dangling
     tar -czf tree.tar.gz --owner 12 --group 34 tree
+    python3 -m tarfile --create text.tar.bz2 a.txt b.txt
     printf '%s\n' .git '!.git/HEAD' '*.log' '**/*.tmp' > .dockerignore
     chown -hR 1234:1234 .
 )

@@ -38,6 +38,43 @@ fn only_steps_with_changed_inputs_run_again() {
 }
 
 #[test]
+fn add_downloads_under_the_builds_network_rules() {
+    run(AS_ROOT, "downloads");
+}
+
+#[test]
+#[long]
+#[needs(root)]
+fn an_ordinary_account_downloads() {
+    run(AS_USER, "downloads");
+}
+
+#[test]
+fn a_cache_mount_starts_with_the_files_of_a_stage() {
+    run(AS_ROOT, "seeded-cache");
+}
+
+#[test]
+#[long]
+#[needs(root)]
+fn an_ordinary_account_seeds_a_cache_mount() {
+    run(AS_USER, "seeded-cache");
+}
+
+#[test]
+#[needs(root)]
+fn files_of_unavailable_owners_belong_to_root() {
+    run(AS_ROOT, "owners");
+}
+
+#[test]
+#[long]
+#[needs(root)]
+fn builds_and_idle_work_do_not_wait_for_each_other() {
+    run(AS_ROOT, "memory");
+}
+
+#[test]
 fn secrets_and_mounts_leave_no_trace() {
     run(AS_ROOT, "secrets");
 }

@@ -129,43 +129,50 @@ impl<'a> StageEvaluator<'a> {
         // The history keeps the text as written, so that it does not reveal build arguments.
         let written = instruction.with_heredocs(&instruction.text);
         let cost = written.len() + instruction.words.len() * ITEM_BYTES + self.config.user.len();
-        let action = match self
+        let actions = match self
             .scope
             .charge(cost)
-            .and_then(|()| self.action(instruction))
+            .and_then(|()| self.actions(instruction))
         {
-            Ok(action) => action,
+            Ok(actions) => actions,
             // The instruction may be valid once the base image's variables are known.
             Err(error) if self.scope.guessed && error.kind == ErrorKind::Invalid => {
                 self.scope.certain.clear();
-                None
+                Vec::new()
             }
             Err(error) => return Err(error.at(line)),
         };
-        let history = self.config.history.len();
+        let first = self.config.history.len();
         let text = one_line(&written, 200);
-        self.config.history.push(HistoryEntry {
-            created_by: Some(written),
-            empty_layer: action.is_none(),
-            ..HistoryEntry::default()
-        });
-        self.steps.extend(action.map(|action| BuildStep {
-            line,
-            text,
-            history,
-            action,
-        }));
+        // Each layer needs its own entry.
+        let entries = std::iter::once(written).chain(std::iter::repeat(text.clone()));
+        for entry in entries.take(actions.len().max(1)) {
+            self.config.history.push(HistoryEntry {
+                created_by: Some(entry),
+                empty_layer: actions.is_empty(),
+                ..HistoryEntry::default()
+            });
+        }
+        for (history, action) in (first..).zip(actions) {
+            self.steps.push(BuildStep {
+                line,
+                text: text.clone(),
+                history,
+                action,
+            });
+        }
         Ok(())
     }
 
-    fn action(&mut self, instruction: &ParsedInstruction) -> Result<Option<StepAction>> {
+    fn actions(&mut self, instruction: &ParsedInstruction) -> Result<Vec<StepAction>> {
         let arguments = instruction.arguments.as_str();
         match instruction.kind {
-            InstructionKind::Run => return Ok(Some(StepAction::Run(self.run(instruction)?))),
+            InstructionKind::Run => return Ok(vec![StepAction::Run(self.run(instruction)?)]),
             InstructionKind::Copy | InstructionKind::Add => {
-                return Ok(Some(StepAction::Copy(self.copy(instruction)?)));
+                let steps = self.copy(instruction)?;
+                return Ok(steps.into_iter().map(StepAction::Copy).collect());
             }
-            InstructionKind::Workdir => return self.workdir(arguments),
+            InstructionKind::Workdir => return self.workdir(arguments).map(Vec::from_iter),
             InstructionKind::From => return Err(invalid("FROM is not allowed after ONBUILD")),
             InstructionKind::Arg => {
                 self.scope
@@ -208,7 +215,7 @@ impl<'a> StageEvaluator<'a> {
             InstructionKind::User => self.config.user = self.expand(arguments)?,
             InstructionKind::Volume => self.volumes(instruction)?,
         }
-        Ok(None)
+        Ok(Vec::new())
     }
 
     fn workdir(&mut self, arguments: &str) -> Result<Option<StepAction>> {

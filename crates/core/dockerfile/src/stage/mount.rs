@@ -6,7 +6,7 @@ use super::{StageEvaluator, source_path};
 use crate::error::{Result, invalid, unsupported};
 use crate::mode::octal;
 use crate::syntax::{boolean, mount_options};
-use crate::{BindMount, CacheMount, CacheSharing, RunMount, SecretMount};
+use crate::{BindMount, CacheMount, CacheSeed, CacheSharing, RunMount, SecretMount};
 
 /// The options of one mount that have not been read yet.
 #[derive(Default)]
@@ -45,6 +45,11 @@ impl MountOptions {
         })
     }
 
+    fn is_required(&mut self) -> Result<bool> {
+        let required = self.parsed("required", |text| boolean("required", text).ok())?;
+        Ok(required == Some(true))
+    }
+
     fn owner(&mut self, key: &str) -> Result<u32> {
         Ok(self
             .parsed(key, |text| text.parse::<u32>().ok())?
@@ -53,7 +58,7 @@ impl MountOptions {
 }
 
 impl StageEvaluator<'_> {
-    /// Returns nothing for an optional secret that the build does not have.
+    /// Returns nothing for an optional secret or SSH agent that the build does not have.
     pub(super) fn mount(&mut self, text: &str) -> Result<Option<RunMount>> {
         let mut options = MountOptions::default();
         for (key, value) in mount_options(text) {
@@ -73,20 +78,23 @@ impl StageEvaluator<'_> {
                 target: self.mount_point(options.text("target"))?,
                 writable: options.read_only == Some(false),
             })),
-            "cache" => Some(RunMount::Cache(self.cache(&mut options)?)),
+            "cache" => {
+                let seed = self.cache_seed(&mut options)?;
+                let cache = self.cache(&mut options)?;
+                Some(match seed {
+                    Some(seed) => RunMount::SeededCache(cache, seed),
+                    None => RunMount::Cache(cache),
+                })
+            }
             "secret" => self.secret(&mut options)?.map(RunMount::Secret),
             "tmpfs" => Some(RunMount::Tmpfs {
                 target: self.mount_point(options.text("target"))?,
                 size: options.parsed("size", size)?.filter(|&bytes| bytes > 0),
             }),
-            "ssh" => {
-                return Err(unsupported(
-                    "RUN --mount=type=ssh is not supported; pass the key with type=secret",
-                ));
-            }
+            "ssh" => skip_ssh(&mut options).map(|()| None)?,
             _ => {
                 return Err(invalid(format!(
-                    "unknown mount type `{kind}`; use bind, cache, secret or tmpfs"
+                    "unknown mount type `{kind}`; use bind, cache, secret, ssh or tmpfs"
                 )));
             }
         };
@@ -109,6 +117,24 @@ impl StageEvaluator<'_> {
             return Err(invalid("a mount cannot replace /; choose another target"));
         }
         Ok(path)
+    }
+
+    fn cache_seed(&self, options: &mut MountOptions) -> Result<Option<CacheSeed>> {
+        let source = source_path(&options.text("source").unwrap_or_default());
+        let Some(from) = options.text("from") else {
+            return match source.as_str() {
+                "." => Ok(None),
+                _ => Err(invalid(
+                    "source= on a cache mount needs from=STAGE; to name the cache, use id=",
+                )),
+            };
+        };
+        // BuildKit mounts a new directory when it has an owner or mode to set and no source.
+        let has_metadata = ["uid", "gid", "mode"]
+            .iter()
+            .any(|key| options.values.contains_key(*key));
+        let from = self.graph.source(&from)?;
+        Ok((source != "." || !has_metadata).then_some(CacheSeed { from, source }))
     }
 
     fn cache(&mut self, options: &mut MountOptions) -> Result<CacheMount> {
@@ -137,9 +163,9 @@ impl StageEvaluator<'_> {
             env.is_none()
                 .then(|| format!("/run/secrets/{}", base_name(&id)))
         });
-        let required = options.parsed("required", |text| boolean("required", text).ok())?;
+        let is_required = options.is_required()?;
         let is_supplied = self.options.secrets.contains(&id);
-        if required == Some(true) && !is_supplied {
+        if is_required && !is_supplied {
             return Err(invalid(format!(
                 "the secret `{id}` is required; add it to the build's secrets"
             )));
@@ -156,6 +182,19 @@ impl StageEvaluator<'_> {
         };
         Ok(is_supplied.then_some(mount))
     }
+}
+
+/// Builds have no SSH agent, so an optional mount is left out, as in BuildKit without `--ssh`.
+fn skip_ssh(options: &mut MountOptions) -> Result<()> {
+    if options.is_required()? {
+        return Err(unsupported(
+            "a required ssh mount is not supported, because builds have no SSH agent; pass the key with type=secret",
+        ));
+    }
+    options.text("target");
+    options.parsed("mode", octal)?;
+    options.owner("uid")?;
+    options.owner("gid").map(drop)
 }
 
 fn base_name(path: &str) -> String {

@@ -72,7 +72,7 @@ impl StageEvaluator<'_> {
     }
 
     /// Programs disagree on the case of proxy variables, so each is set in both.
-    fn proxy_env(&self) -> Vec<(String, String)> {
+    pub(super) fn proxy_env(&self) -> Vec<(String, String)> {
         let mut env: BTreeMap<String, String> = BTreeMap::new();
         for (name, value) in &self.options.args {
             if is_proxy_arg(name) {

@@ -1,6 +1,7 @@
 //! Tests of the public interface.
 
 mod config;
+mod downloads;
 mod patterns;
 mod refusals;
 mod stages;

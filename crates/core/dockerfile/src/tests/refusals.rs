@@ -30,6 +30,14 @@ fn mistakes_are_refused_with_their_line() {
             ("RUN <<EOF\nx", "not closed"),
             ("RUN --mount=type=cache x", "target"),
             ("RUN --mount=type=secret,id=key,required x", "`key`"),
+            ("RUN --mount=type=cache,target=/c,source=/d x", "from="),
+            ("ADD ftp://example.com/a /a", "https://"),
+            (
+                "ADD --checksum=sha256:00 http://example.com/a /a",
+                "sha256:00",
+            ),
+            ("ADD --checksum=sha256:00 a /a", "one source"),
+            ("COPY https://example.com/a /a", "ADD"),
             ("COPY a", "destination"),
             ("COPY --chmod=999 a b", "999"),
             ("COPY --link --link a b", "twice"),
@@ -60,10 +68,10 @@ fn missing_features_are_refused_with_their_line() {
     check(
         ErrorKind::Unsupported,
         &[
-            ("ADD https://example.com/$V /a", "URL"),
+            ("ADD https://example.com/a.git#$V /a", "Git"),
             ("ADD git@example.com:a.git /a", "Git"),
-            ("RUN --mount=type=ssh x", "ssh"),
-            ("RUN --mount=type=cache,target=/c,from=b x", "`from`"),
+            ("RUN --mount=type=ssh,required x", "ssh"),
+            ("RUN --mount=type=cache,target=/c,size=1 x", "`size`"),
             ("RUN --network=host x", "--network"),
             ("RUN --security=insecure x", "--security"),
             ("COPY --future a b", "--future"),

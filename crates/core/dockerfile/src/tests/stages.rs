@@ -3,7 +3,7 @@
 use super::{build, build_with, last_run};
 use crate::{BuildPlan, ErrorKind, ImageConfig, PlanOptions};
 
-const STAGES: &str = "FROM one AS Build\nFROM two AS unused\nRUN --mount=type=ssh x\n\
+const STAGES: &str = "FROM one AS Build\nFROM two AS unused\nRUN --mount=type=ssh,required x\n\
     FROM three\nFROM build AS app\nCOPY --from=2 a b\nRUN --mount=from=four,target=/m x";
 
 fn plan(text: &str) -> BuildPlan {

@@ -119,6 +119,26 @@ fn run_reads_its_flags() {
 }
 
 #[test]
+fn an_optional_ssh_mount_changes_nothing() {
+    let mounted = "RUN --mount=type=ssh,id=a,target=/s,mode=0600,uid=1,gid=1,required=false x";
+    assert_eq!(last_run(build(mounted)), last_run(build("RUN x")));
+}
+
+#[test]
+fn a_cache_starts_with_the_files_of_its_source() {
+    let mount = |options: &str| {
+        let body = format!("RUN --mount=type=cache,target=/c,from=tools,{options} x");
+        last_run(build(&body)).mounts.remove(0)
+    };
+    let RunMount::SeededCache(_, seed) = mount("source=/a/b,uid=1") else {
+        panic!("the cache has no seed");
+    };
+    assert_eq!(seed.from, FileSource::Image("tools".into()));
+    assert_eq!(seed.source, "a/b");
+    assert!(matches!(mount("uid=1"), RunMount::Cache(_)));
+}
+
+#[test]
 fn only_supplied_secrets_are_mounted() {
     let options = PlanOptions {
         secrets: ["a".to_owned()].into(),

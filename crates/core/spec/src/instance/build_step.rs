@@ -49,6 +49,12 @@ pub struct BuildStepSpec {
     pub binds: Vec<BuildBind>,
     /// Cache mounts.
     pub caches: Vec<CacheMount>,
+    /// The files that new caches start with. Each has the mount point of its cache.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub cache_seeds: Vec<BuildBind>,
+    /// Mounts the program that downloads the URL of an `ADD`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_downloader: bool,
 }
 
 /// The files and secrets that a `RUN` instruction refers to.
@@ -56,10 +62,24 @@ pub struct BuildStepSpec {
 pub struct RunInputs {
     /// The result of the previous step.
     pub root: BuildRoot,
-    /// The tree of each source that a bind mount names.
+    /// The tree of each source that a mount names.
     pub trees: Vec<(FileSource, BuildRoot)>,
     /// The namespace's secret for each ID. An ID that is missing here is the secret's name.
     pub secrets: BTreeMap<String, String>,
+}
+
+impl RunInputs {
+    fn resolve(&self, from: &FileSource, path: &str, at: &str) -> Result<BuildBind, String> {
+        let found = self.trees.iter().find(|(source, _)| source == from);
+        let (_, tree) =
+            found.ok_or_else(|| format!("the source of the mount at {at} is unknown"))?;
+        Ok(BuildBind {
+            tree: tree.clone(),
+            path: path.to_owned(),
+            at: at.to_owned(),
+            writable: false,
+        })
+    }
 }
 
 impl InstanceSpec {
@@ -120,18 +140,16 @@ impl InstanceSpec {
         };
         for mount in mounts {
             match mount {
-                RunMount::Bind(bind) => {
-                    let found = inputs.trees.iter().find(|(from, _)| *from == bind.from);
-                    let (_, tree) = found.ok_or_else(|| {
-                        format!("the source of the mount at {} is unknown", bind.target)
-                    })?;
-                    build.binds.push(BuildBind {
-                        tree: tree.clone(),
-                        path: bind.source.clone(),
-                        at: bind.target.clone(),
-                        writable: bind.writable,
-                    });
+                RunMount::Bind(bind) => build.binds.push(BuildBind {
+                    writable: bind.writable,
+                    ..inputs.resolve(&bind.from, &bind.source, &bind.target)?
+                }),
+                RunMount::SeededCache(cache, seed) => {
+                    let seed = inputs.resolve(&seed.from, &seed.source, &cache.target)?;
+                    build.cache_seeds.push(seed);
+                    build.caches.push(cache.clone());
                 }
+                RunMount::Downloader => build.has_downloader = true,
                 RunMount::Cache(cache) => build.caches.push(cache.clone()),
                 RunMount::Secret(secret) => self.add_build_secret(secret, inputs),
                 RunMount::Tmpfs { target, size } => self.options.tmpfs.push(TmpfsMount {

@@ -6,7 +6,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use prism_driver::DriverResult;
-use prism_fs::{AtomicWrite, Durability};
+use prism_fs::copy_program;
 use prism_sandbox::executable::{interpreter, libraries};
 
 use crate::engine::EngineClient;
@@ -51,41 +51,20 @@ impl DockerHost {
 
 pub(super) fn stage(executable: &Path, dir: &Path) -> io::Result<Vec<String>> {
     prism_fs::private_dir(dir)?;
-    copy_if_changed(executable, &dir.join(EXECUTABLE))?;
+    copy_program(executable, &dir.join(EXECUTABLE))?;
     let program = format!("{MOUNT_POINT}/{EXECUTABLE}");
     let Some(loader) = interpreter(&File::open(executable)?)? else {
         return Ok(vec![program]);
     };
     // An upgrade may have deleted the original. A failure here shows when the container starts.
     for (name, path) in libraries(&loader, &dir.join(EXECUTABLE))? {
-        copy_if_changed(&path, &dir.join(name))?;
+        copy_program(&path, &dir.join(name))?;
     }
-    copy_if_changed(&loader, &dir.join(LOADER))?;
+    copy_program(&loader, &dir.join(LOADER))?;
     Ok(vec![
         format!("{MOUNT_POINT}/{LOADER}"),
         "--library-path".to_owned(),
         MOUNT_POINT.to_owned(),
         program,
     ])
-}
-
-/// Replaces the target by renaming, because running containers have it mapped.
-fn copy_if_changed(source: &Path, target: &Path) -> io::Result<()> {
-    let mut source = File::open(source)?;
-    let meta = source.metadata()?;
-    let modified = meta.modified()?;
-    if target
-        .metadata()
-        .is_ok_and(|copy| copy.len() == meta.len() && copy.modified().ok() == Some(modified))
-    {
-        return Ok(());
-    }
-    let copy = AtomicWrite::new(target)
-        .via(target.with_file_name("partial"))
-        .exact_mode(0o755)
-        .durability(Durability::Contents)
-        .begin()?;
-    io::copy(&mut source, &mut copy.file())?;
-    copy.file().set_modified(modified)?;
-    copy.commit().map(drop)
 }

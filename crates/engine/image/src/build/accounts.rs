@@ -4,16 +4,33 @@ use std::io::{self, Read};
 
 use super::invalid;
 use super::tree::{FileTree, NodeKind};
+use super::workspace::BuildWorkspace;
 use crate::implied::ID_MASK;
 
 const FILE_MAX: u64 = 8 << 20;
 
-/// Without a group, a name gets its primary group and a number the same number, as in BuildKit.
-pub(super) fn resolve_owner(image: &dyn FileTree, text: &str) -> io::Result<(u32, u32)> {
+/// As in BuildKit: without a group, a name gets its primary group and a number the same number.
+/// An unknown user is root, and an unknown group is ignored.
+pub(super) fn resolve_owner(
+    build: &BuildWorkspace<'_>,
+    image: &dyn FileTree,
+    text: &str,
+) -> io::Result<(u32, u32)> {
     let (user, group) = text.split_once(':').unwrap_or((text, ""));
-    let (uid, mut gid) = look_up(image, "/etc/passwd", user)?;
+    let account = look_up(image, "/etc/passwd", user)?;
+    let (uid, mut gid) = account.unwrap_or_default();
+    let mut lacking = account.is_none().then_some(("user", user));
     if !group.is_empty() {
-        gid = look_up(image, "/etc/group", group)?.0;
+        match look_up(image, "/etc/group", group)? {
+            Some((id, _)) => gid = id,
+            None => lacking = lacking.or(Some(("group", group))),
+        }
+    }
+    if let Some((kind, name)) = lacking {
+        let name = crate::printable(name.as_bytes());
+        build.warn(&format!(
+            "the image has no {kind} {name}, so the files meant for it belong to {uid}:{gid}; create the {kind} first or use a numeric ID"
+        ))?;
     }
     if uid.max(gid) > ID_MASK {
         return Err(invalid(format!(
@@ -24,12 +41,12 @@ pub(super) fn resolve_owner(image: &dyn FileTree, text: &str) -> io::Result<(u32
 }
 
 /// Returns an entry's ID and, for a user, its primary group.
-fn look_up(image: &dyn FileTree, file: &str, name: &str) -> io::Result<(u32, u32)> {
+fn look_up(image: &dyn FileTree, file: &str, name: &str) -> io::Result<Option<(u32, u32)>> {
     if matches!(name, "" | "root") {
-        return Ok((0, 0));
+        return Ok(Some((0, 0)));
     }
     if let Ok(id) = name.parse::<u32>() {
-        return Ok((id, id));
+        return Ok(Some((id, id)));
     }
     let mut bytes = Vec::new();
     let node = image.node(&image.resolve(file.as_bytes())?)?;
@@ -53,9 +70,5 @@ fn look_up(image: &dyn FileTree, file: &str, name: &str) -> io::Result<(u32, u32
                 .unwrap_or(id),
         ))
     });
-    found.ok_or_else(|| {
-        invalid(format!(
-            "{name:?} is not in the image's {file}; create it first or use a numeric ID"
-        ))
-    })
+    Ok(found)
 }

@@ -28,7 +28,7 @@ pub(super) fn create_workdir(
     if image.node(&path)?.is_some_and(|node| node.is_directory()) {
         return Ok(None);
     }
-    let owner = resolve_owner(&image, step.owner.as_deref().unwrap_or_default())?;
+    let owner = resolve_owner(build, &image, step.owner.as_deref().unwrap_or_default())?;
     let mut changes = LayerChanges::new(&image, owner);
     changes.create_directory(&path)?;
     changes.store(build, root)
@@ -43,7 +43,7 @@ pub(super) fn copy(
     let owner = step
         .owner
         .as_deref()
-        .map(|text| resolve_owner(&image, text))
+        .map(|text| resolve_owner(build, &image, text))
         .transpose()?;
     // On the host image, the layer must still respect the node's directories and the links to them.
     if step.link {

@@ -35,13 +35,12 @@ impl SourceArchive {
     pub fn open(build: &BuildWorkspace<'_>, data: &FileData) -> io::Result<Option<Self>> {
         let mut start = Vec::new();
         data.open()?.take(10).read_to_end(&mut start)?;
-        if start.starts_with(b"BZh") && start.ends_with(b"1AY&SY") {
-            let problem = "bzip2 is not supported; use gzip, xz or zstd, or COPY the file and extract it with RUN";
-            return Err(io::Error::new(io::ErrorKind::Unsupported, problem));
-        }
         let mut source: Box<dyn Read> = Box::new(data.open()?);
         let mut ending = Ending::Padded;
-        if start.starts_with(xz::MAGIC) {
+        if start.starts_with(b"BZh") && start.ends_with(b"1AY&SY") {
+            // Parallel compressors write several streams.
+            source = Box::new(bzip2::read::MultiBzDecoder::new(source));
+        } else if start.starts_with(xz::MAGIC) {
             xz::check_dictionaries(&File::open(&data.path)?)?;
             source = Box::new(lzma_rust2::XzReader::new(BufReader::new(source), false));
             // Only the first stream is read, so it must hold the whole archive.

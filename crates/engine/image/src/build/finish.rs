@@ -60,11 +60,12 @@ impl BuildWorkspace<'_> {
         let blobs = digests
             .map(|digest| (digest.clone(), self.blob(digest)))
             .collect();
-        let warning =
-            (layer::owners() == OwnerMapping::Caller).then(|| SINGLE_USER_WARNING.to_owned());
+        if layer::owners() == OwnerMapping::Caller {
+            self.warn(SINGLE_USER_WARNING)?;
+        }
         let output = BuildOutput {
             manifest: manifest_digest,
-            warnings: Vec::from_iter(warning),
+            warnings: self.warnings()?,
         };
         Ok(BuildReport::Finished(output, blobs))
     }

@@ -71,10 +71,13 @@ pub(super) fn step_key(
         StepAction::Run(run) => {
             run.proxy_env.clear();
             for mount in &mut run.mounts {
-                if let RunMount::Bind(bind) = mount {
-                    key.add_bind(&bind.from, &bind.source)?;
-                    bind.from = FileSource::Context;
-                }
+                let (from, source) = match mount {
+                    RunMount::Bind(bind) => (&mut bind.from, &bind.source),
+                    RunMount::SeededCache(_, seed) => (&mut seed.from, &seed.source),
+                    _ => continue,
+                };
+                key.add_bind(from, source)?;
+                *from = FileSource::Context;
             }
         }
     }

@@ -11,6 +11,7 @@
 //! builds/<id>/blobs/<digest>   a hard link to a blob that the build uses
 //! builds/<id>/pending/<key>    a `RUN` step that awaits its commit
 //! builds/<id>/tmp/             work in progress
+//! builds/<id>/warnings/        one file for each warning of the steps
 //! ```
 
 mod accounts;

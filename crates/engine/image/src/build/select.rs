@@ -106,6 +106,7 @@ pub(super) fn missing_source(from: &FileSource, path: &str) -> io::Error {
         }
         FileSource::Stage(index) => format!("{path:?} does not exist in stage {index}"),
         FileSource::Image(name) => format!("{path:?} does not exist in image {name}"),
+        FileSource::Download(_) => "the download left no file".to_owned(),
     })
 }
 

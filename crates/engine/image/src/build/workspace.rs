@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use prism_fs::{FileLock, TempPath, entries, if_found, private_dir};
-use prism_objects::{UseTime, pin};
+use prism_objects::{UseTime, pin, sha256_of};
 use prism_types::Id;
 use prism_types::image_build::LayerBlob;
 
@@ -27,7 +27,7 @@ impl<'a> BuildWorkspace<'a> {
         let dir = store.dir.join("builds").join(build.to_string());
         private_dir(&dir)?;
         fs::write(dir.join("active"), "\n")?;
-        for part in ["layers", "blobs", "pending", "tmp"] {
+        for part in ["layers", "blobs", "pending", "tmp", "warnings"] {
             private_dir(&dir.join(part))?;
         }
         for part in ["steps", "blobs"] {
@@ -41,6 +41,21 @@ impl<'a> BuildWorkspace<'a> {
             true => Ok(()),
             false => Err(invalid("the build was cancelled")),
         }
+    }
+
+    /// Records a warning for the build's result. A repeated one is reported once.
+    pub fn warn(&self, text: &str) -> io::Result<()> {
+        let (name, _) = sha256_of(text.as_bytes())?;
+        fs::write(self.dir.join("warnings").join(name), text)
+    }
+
+    pub fn warnings(&self) -> io::Result<Vec<String>> {
+        let files = entries(&self.dir.join("warnings"));
+        let mut all = files
+            .map(|(_, path)| fs::read_to_string(path))
+            .collect::<io::Result<Vec<_>>>()?;
+        all.sort();
+        Ok(all)
     }
 
     /// Excludes garbage collection.

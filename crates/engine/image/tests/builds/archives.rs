@@ -10,6 +10,12 @@ const XZ_ARCHIVE: &str = "fd377a585a000004e6d6b446020021010c0000008f98419ce027ff
     aff795b0581d4ce0638ee2f9494432ee9b5bcc5754c5cc0c102e1e0000000000f564dda96cc1cb94\
     00016980500000007f354596b1c467fb020000000004595a";
 
+/// The same in two bzip2 streams, which divide the header.
+const BZIP2_ARCHIVE: &str = "425a6839314159265359f328dd8b00001e7b8048800000c00045800000e0001e00200054530004d0\
+    4894d3d09e899ed384b1acc9726460c79688622a1118bbaf2cd95feb9cdf8bb9229c284879946ec5\
+    80425a6839314159265359df9460970000134000c0000108200030cc0529a651b151e2ee48a70a12\
+    1bf28c12e0";
+
 fn adding(contents: &[u8]) -> (TestBuild, CopyStep) {
     let mut build = TestBuild::new(&[]);
     build.write("source", contents);
@@ -29,6 +35,7 @@ fn archives_are_recognised_by_their_contents() {
         kit::gzip(&tar),
         kit::zstd(&tar),
         hex::decode(XZ_ARCHIVE).unwrap(),
+        hex::decode(BZIP2_ARCHIVE).unwrap(),
         tar,
     ] {
         let (build, step) = adding(&contents);
@@ -96,7 +103,7 @@ fn unusable_archives_are_refused() {
             Tar::new().file("a", &[1; 600]).end()[..700].to_vec(),
             "truncated",
         ),
-        (b"BZh91AY&SY".to_vec(), "bzip2"),
+        (b"BZh91AY&SY".to_vec(), "truncated"),
         (large_dictionary, "dictionary"),
     ] {
         let (build, step) = adding(&contents);

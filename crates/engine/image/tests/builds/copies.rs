@@ -102,8 +102,29 @@ fn owners_come_from_the_images_accounts() {
             [format!("d/ 755 {ids}"), format!("d/a 644 {ids}")]
         );
     }
-    build.assert_refused(owned("ap"), "not in the image's /etc/passwd");
     build.assert_refused(owned("70000"), "out of range");
+}
+
+#[test]
+fn an_unknown_user_or_group_is_ignored_with_a_warning() {
+    let mut build = TestBuild::new(&["a"]);
+    build.inputs.root = build.base(vec![accounts()]);
+    for (owner, ids) in [("ap", "0:0"), ("ap:staff", "0:50"), ("app:absent", "70:71")] {
+        let root = build.copy(CopyStep {
+            owner: Some(owner.to_owned()),
+            ..copy(&["a"], "/")
+        });
+        assert_eq!(build.listing(&root), [format!("a 644 {ids}")]);
+    }
+    let finish = BuildOp::Finish(build.inputs.root.clone(), Box::default());
+    let BuildReport::Finished(output, _) = build.call(finish).unwrap() else {
+        panic!("the build did not finish");
+    };
+    let warnings = output
+        .warnings
+        .iter()
+        .filter(|it| it.contains("image has no"));
+    assert_eq!(warnings.count(), 3);
 }
 
 #[test]

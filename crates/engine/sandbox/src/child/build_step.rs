@@ -14,7 +14,7 @@ use super::mount_paths::MountPaths;
 use super::mount_points::make_place;
 use super::root::{MERGED, clone_detached};
 use super::volumes::Source;
-use super::{Context, SetupResult, SlotHandles, StepContext, hosts, overlay};
+use super::{Context, SetupResult, SlotHandles, StepContext, hosts, overlay, seed};
 use crate::slots::IDS_PER_SLOT;
 
 /// Prefix of the layer that holds the mount points.
@@ -25,7 +25,8 @@ const EMPTY: &str = "../empty";
 /// A bind or cache mount with its host directories.
 pub struct OpenedMount {
     mount: BuildMount,
-    trees: Vec<DetachedMount>,
+    layers: Vec<DetachedMount>,
+    cache: Vec<DetachedMount>,
 }
 
 /// Opens the sources of a build step's mounts while the host's file system is still reachable.
@@ -36,18 +37,21 @@ pub fn open(
 ) -> SetupResult<Vec<OpenedMount>> {
     let mut opened = Vec::new();
     for mount in launch.build_step().into_iter().flat_map(|it| &it.mounts) {
-        let (dirs, read_only) = match &mount.source {
-            BuildMountSource::Layers { layers, .. } => (layers.as_slice(), true),
-            BuildMountSource::Cache { dir, .. } => (std::slice::from_ref(dir), false),
+        let (layers, cache) = match &mount.source {
+            BuildMountSource::Layers { layers, .. } => (layers.as_slice(), None),
+            BuildMountSource::Cache { dir, .. } => (&[][..], Some(dir)),
+            BuildMountSource::SeededCache { dir, layers, .. } => (layers.as_slice(), Some(dir)),
         };
-        let trees = dirs
-            .iter()
-            .map(|dir| clone_detached(ctx, dir, read_only, slot))
-            .collect::<io::Result<Vec<_>>>()
-            .step(format_args!("open the source of {}", mount.at.display()))?;
+        let open_all = |dirs: &[PathBuf], read_only: bool| {
+            dirs.iter()
+                .map(|dir| clone_detached(ctx, dir, read_only, slot))
+                .collect::<io::Result<Vec<_>>>()
+                .step(format_args!("open the source of {}", mount.at.display()))
+        };
         opened.push(OpenedMount {
             mount: mount.clone(),
-            trees,
+            layers: open_all(layers, true)?,
+            cache: open_all(cache.map(std::slice::from_ref).unwrap_or_default(), false)?,
         });
     }
     Ok(opened)
@@ -70,33 +74,47 @@ pub fn add_volumes(
     .and_then(|()| Source::from_scratch(Path::new("hosts"), Path::new("/etc/hosts"), false))
     .step("write /etc/hosts")?;
     volumes.insert(0, hosts);
-    for (index, OpenedMount { mount, trees }) in opened.iter().enumerate() {
+    for (
+        index,
+        OpenedMount {
+            mount,
+            layers,
+            cache,
+        },
+    ) in opened.iter().enumerate()
+    {
         let (prefix, at) = (format!("m{index}/"), mount.at.display());
-        let attached = attach_all(&prefix, trees).step(format_args!("mount {at}"))?;
+        let layers = attach_all(&prefix, layers).step(format_args!("mount {at}"))?;
+        attach_all(&format!("{prefix}cache/"), cache).step(format_args!("mount {at}"))?;
+        let files = PathBuf::from(format!("{prefix}cache/0/files"));
+        let in_layers = |path: &Path| -> SetupResult<PathBuf> {
+            let root = PathBuf::from(format!("{prefix}root"));
+            create_dir(&root).step(format_args!("mount {at}"))?;
+            mount_new_overlay(ctx, launch, &layers, &prefix, &root)?;
+            let paths = MountPaths {
+                root: &root,
+                follow_links: true,
+            };
+            let found = paths.resolve(path).map(|found| root.join(found));
+            found
+                .and_then(|found| found.metadata().map(|_| found))
+                .step(format_args!("mount {} at {at}", path.display()))
+        };
         let source = match &mount.source {
-            BuildMountSource::Layers { path, .. } => {
-                let root = PathBuf::from(format!("{prefix}root"));
-                create_dir(&root).step(format_args!("mount {at}"))?;
-                mount_new_overlay(ctx, launch, &attached, &prefix, &root)?;
-                let paths = MountPaths {
-                    root: &root,
-                    follow_links: true,
-                };
-                paths
-                    .resolve(path)
-                    .and_then(|found| {
-                        Source::from_scratch(&root.join(found), &mount.at, mount.read_only)
-                    })
-                    .step(format_args!("mount {} at {at}", path.display()))?
-            }
+            BuildMountSource::Layers { path, .. } => in_layers(path)?,
             BuildMountSource::Cache { mode, owner, .. } => {
-                let files = PathBuf::from(format!("{prefix}0/files"));
                 ensure_cache(slot, &files, *mode, *owner)
-                    .and_then(|()| Source::from_scratch(&files, &mount.at, mount.read_only))
-                    .step(format_args!("mount the cache at {at}"))?
+                    .step(format_args!("mount the cache at {at}"))?;
+                files
+            }
+            BuildMountSource::SeededCache { path, .. } => {
+                seed_cache(&in_layers(path)?, &files)
+                    .step(format_args!("copy {} to the cache at {at}", path.display()))?;
+                files
             }
         };
-        volumes.push(source);
+        let source = Source::from_scratch(&source, &mount.at, mount.read_only);
+        volumes.push(source.step(format_args!("mount {at}"))?);
     }
     Ok(())
 }
@@ -164,6 +182,17 @@ fn mount_new_overlay(
         [] => overlay::mount(ctx, launch, &[EMPTY.to_owned()], prefix, target),
         _ => overlay::mount(ctx, launch, lower, prefix, target),
     }
+}
+
+fn seed_cache(source: &Path, dir: &Path) -> io::Result<()> {
+    if !source.is_dir() {
+        return Err(io::ErrorKind::NotADirectory.into());
+    }
+    fs::DirBuilder::new()
+        .recursive(true)
+        .mode(0o755)
+        .create(dir)?;
+    seed::fill(&fs::File::open(source)?, &fs::File::open(dir)?, None)
 }
 
 /// Creates the cache, and sets its owner and mode while it is empty. Each step does so, because

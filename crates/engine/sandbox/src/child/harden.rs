@@ -116,6 +116,14 @@ pub fn forbid_setuid() -> SetupResult<()> {
     filter::load(&crate::seccomp::setuid::program()).step("forbid setuid files")
 }
 
+/// Lets a build step unpack archives whose owners the sandbox lacks. Call it before dropping capabilities.
+pub fn ignore_foreign_owners(ctx: &Context<'_>) -> SetupResult<()> {
+    if ctx.filter.is_empty() {
+        return Ok(());
+    }
+    filter::load(&crate::seccomp::foreign_owners::program()).step("load the build step's filter")
+}
+
 fn load_filter(ctx: &Context<'_>) -> SetupResult<()> {
     if !ctx.filter.is_empty() {
         filter::load(ctx.filter).step("load the seccomp filter")?;

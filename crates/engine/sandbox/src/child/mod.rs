@@ -262,6 +262,9 @@ fn build_and_start(
     init_binary: Option<BorrowedFd<'_>>,
 ) -> SetupResult<Option<u32>> {
     prepare_init(ctx, slot)?;
+    if launch.build_step().is_some_and(|it| it.is_overcommitted) {
+        crate::oom_score::become_first_victim();
+    }
     if let Some(task) = launch.id.as_task() {
         pids::set_first_pid(task);
     }

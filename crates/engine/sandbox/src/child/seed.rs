@@ -117,8 +117,9 @@ fn is_empty(dir: &File) -> io::Result<bool> {
     Ok(names(dir, 1)?.is_empty())
 }
 
-/// With `only`, copies just those entries, and the volume keeps its own owner and mode.
-fn fill(source: &File, volume: &File, only: Option<Vec<CString>>) -> io::Result<()> {
+/// Copies `source` into `volume` if that is empty, or finishes an interrupted copy. With `only`,
+/// copies just those entries, and the volume keeps its own owner and mode.
+pub(super) fn fill(source: &File, volume: &File, only: Option<Vec<CString>>) -> io::Result<()> {
     let is_whole = only.is_none();
     let copy_top = || match is_whole {
         true => copy_metadata(source, volume),

@@ -96,6 +96,7 @@ impl Supervisor {
             life: self.incarnation,
             lost: self.runs_lost,
             builds: true,
+            cache_seeds: true,
         };
         let active = self.runs.iter().flatten();
         let started = active

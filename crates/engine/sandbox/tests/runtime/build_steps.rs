@@ -50,6 +50,7 @@ fn step(node: &Node, user: u32, mounts: Vec<BuildMount>, script: &str) -> Launch
     settings.build = Some(BuildSettings {
         mounts,
         cache_allowance: Bytes(1 << 20),
+        is_overcommitted: true,
     });
     launch
 }

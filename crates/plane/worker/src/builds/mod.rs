@@ -1,5 +1,6 @@
 //! Serves the node calls of image builds. The image engine does the work on their files.
 
+mod downloader;
 mod inputs;
 mod pending;
 
@@ -18,6 +19,8 @@ use crate::service::data::io_rejection;
 use crate::service::rejection;
 use crate::session::WorkerShared;
 use crate::staging;
+pub use downloader::maybe_download;
+pub(crate) use downloader::stage_downloader;
 pub(crate) use pending::BuildCalls;
 use pending::join_or_start;
 

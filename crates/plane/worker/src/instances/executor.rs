@@ -214,6 +214,14 @@ impl InstanceExecutor {
             }
             DriverEvent::Instance { id, mut run } => {
                 if let ObservedRun::Exited(report) = &mut run
+                    && self
+                        .manager
+                        .record(id)
+                        .is_some_and(|it| it.spec.build_step().is_some())
+                {
+                    secrets::note_instance_blocked(&self.shared.config, id, report);
+                }
+                if let ObservedRun::Exited(report) = &mut run
                     && let Some(why) = self.volume_kills.remove(&id)
                 {
                     report.cause = StopCause::DiskExceeded;

@@ -354,6 +354,7 @@ fn stage(
     let has_image = *image != ImageRef::Host || spec.resolved.image.is_some();
     secrets::apply_access(shared, id.0, spec, has_image).map_err(|e| format!("secrets: {e}"))?;
     stage_gpus(shared, record, has_image, &mut staged)?;
+    let build = staging::build_step::stage(shared, id, spec, &mut staged)?;
     Ok(StagedInstance {
         layers: staged.layers,
         volumes: staged.volumes,
@@ -362,7 +363,7 @@ fn stage(
         disks: crate::storage::stage(shared, record)?,
         secret_dir: (!attached.secrets.is_empty()).then(|| secrets::dir(&shared.config, id.0)),
         network: staged.network,
-        build: staging::build_step::stage(shared, id, spec)?,
+        build,
         env: shared.gpus.instance_env(id, spec, staged.env),
         ..base
     })

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use parking_lot::Mutex;
-use prism_dockerfile::{CacheMount, CacheSharing};
+use prism_dockerfile::{CacheSharing, Download};
 use prism_driver::StagedBuild;
 use prism_runtime::{
     BuildMount, BuildMountSource, BuildSettings, Image, LayerOp, Scratch, UPPER_DIR,
@@ -14,7 +14,7 @@ use prism_spec::{BuildRoot, BuildStepSpec, InstanceSpec};
 use prism_types::{Bytes, InstanceId, InstancePhase, RunId};
 
 use super::build_caches::{BuildCaches, CacheClaim};
-use super::owner_dir;
+use super::{StagedInputs, owner_dir};
 use crate::Config;
 use crate::session::WorkerShared;
 
@@ -51,9 +51,10 @@ pub(crate) fn stage(
     shared: &WorkerShared,
     id: InstanceId,
     spec: &InstanceSpec,
+    staged: &mut StagedInputs,
 ) -> Result<Option<Box<StagedBuild>>, String> {
     spec.build_step()
-        .map(|step| stage_step(shared, id, spec.namespace.as_str(), step).map(Box::new))
+        .map(|step| stage_step(shared, id, spec, step, staged).map(Box::new))
         .transpose()
         .map_err(|e| format!("cannot prepare the build step: {e}"))
 }
@@ -61,8 +62,9 @@ pub(crate) fn stage(
 fn stage_step(
     shared: &WorkerShared,
     id: InstanceId,
-    namespace: &str,
+    spec: &InstanceSpec,
     step: &BuildStepSpec,
+    staged: &mut StagedInputs,
 ) -> io::Result<StagedBuild> {
     prism_fs::private_dir(&owner_dir(&shared.config, id.0))?;
     fs::write(boot_file(&shared.config, id), fs::read(BOOT_ID)?)?;
@@ -77,28 +79,38 @@ fn stage_step(
             read_only: !bind.writable,
         });
     }
-    mounts.extend(claim_caches(&shared.config, id, namespace, &step.caches)?);
+    mounts.extend(claim_caches(shared, id, spec.namespace.as_str(), step)?);
+    if step.has_downloader {
+        let dir = crate::builds::stage_downloader(&shared.config)?;
+        staged.mount(dir, Download::MOUNT_POINT, true);
+    }
     Ok(StagedBuild {
         image: Image::from_layers(layer_dirs(shared, &step.root)?, step.root.has_host_base),
         settings: BuildSettings {
             mounts,
             cache_allowance: Bytes(NAMESPACE_CACHE_BYTES),
+            is_overcommitted: spec.reserves().memory < spec.resources.memory,
         },
     })
 }
 
 fn claim_caches(
-    config: &Config,
+    shared: &WorkerShared,
     id: InstanceId,
     namespace: &str,
-    wanted: &[CacheMount],
+    step: &BuildStepSpec,
 ) -> io::Result<Vec<BuildMount>> {
+    let config = &shared.config;
     // A restart of the daemon may have interrupted an earlier attempt.
     release_claims(config, id)?;
     let (mut mounts, mut claimed) = (Vec::new(), BTreeMap::<String, PathBuf>::new());
-    for cache in wanted {
-        // As in BuildKit, another owner or mode selects another cache.
-        let identity = format!("{}:{}:{}:{}", cache.uid, cache.gid, cache.mode, cache.id);
+    for cache in &step.caches {
+        let seed = step.cache_seeds.iter().find(|seed| seed.at == cache.target);
+        // As in BuildKit, another owner, mode or seed selects another cache.
+        let mut identity = format!("{}:{}:{}:{}", cache.uid, cache.gid, cache.mode, cache.id);
+        if let Some(seed) = seed {
+            identity = serde_json::to_string(&(&seed.tree.layers, &seed.path, &identity))?;
+        }
         let key = prism_objects::sha256_of(identity.as_bytes())?.0;
         let dir = match claimed.get(&key) {
             Some(dir) => dir.clone(),
@@ -112,10 +124,17 @@ fn claim_caches(
         };
         claimed.insert(key, dir.clone());
         mounts.push(BuildMount {
-            source: BuildMountSource::Cache {
-                dir,
-                mode: cache.mode,
-                owner: (cache.uid, cache.gid),
+            source: match seed {
+                Some(seed) => BuildMountSource::SeededCache {
+                    dir,
+                    layers: layer_dirs(shared, &seed.tree)?,
+                    path: PathBuf::from(&seed.path),
+                },
+                None => BuildMountSource::Cache {
+                    dir,
+                    mode: cache.mode,
+                    owner: (cache.uid, cache.gid),
+                },
             },
             at: PathBuf::from(&cache.target),
             read_only: cache.read_only,

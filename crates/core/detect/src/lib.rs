@@ -1,17 +1,29 @@
-//! Recognises a Python, Node or static project and generates its Dockerfile. The crate does no I/O.
+//! Recognises a Python, Node, Go or static project and generates its Dockerfile. The crate does no I/O.
 
 #![forbid(unsafe_code)]
 
+mod go;
 mod node;
 mod procfile;
 mod python;
+mod recognise;
 mod site;
+mod variables;
 mod version;
 mod writer;
 
+use std::collections::BTreeMap;
+
 use procfile::Procfile;
+pub use recognise::is_project;
 pub use site::SITE_INDEXES;
+pub use variables::{ROUTE_VARIABLES, is_build_variable};
 pub use writer::start_script;
+
+/// The values of `--builder` that generate a Dockerfile.
+pub const BUILDERS: &[&str] = &[
+    "python", "pip", "uv", "poetry", "node", "npm", "pnpm", "yarn", "go", "static",
+];
 
 /// The files that a build will receive, by relative path.
 pub trait SourceFiles {
@@ -31,10 +43,12 @@ pub trait SourceFiles {
 /// A type of project.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ProjectType {
-    /// Python, installed with pip or uv.
+    /// Python, installed with pip, uv or Poetry.
     Python,
     /// Node, installed with npm, pnpm or Yarn.
     Node,
+    /// A Go module.
+    Go,
     /// Files to serve unchanged.
     Static,
 }
@@ -44,23 +58,50 @@ pub enum ProjectType {
 pub struct DetectOptions<'a> {
     /// The type of project.
     pub project: Option<ProjectType>,
-    /// The installer: `pip`, `uv`, `npm`, `pnpm` or `yarn`.
+    /// The installer: `pip`, `uv`, `poetry`, `npm`, `pnpm` or `yarn`.
     pub installer: Option<&'a str>,
     /// The base image, or `host`.
     pub base: Option<&'a str>,
     /// The shell command that starts the server.
     pub command: Option<&'a str>,
+    /// The names of the arguments that the build will get.
+    pub build_args: &'a [String],
+}
+
+impl<'a> DetectOptions<'a> {
+    /// Selects the project and installer of one of [`BUILDERS`]. Any other value, such as `auto`, selects detection.
+    #[must_use]
+    pub fn with_builder(self, builder: &'a str) -> Self {
+        let project = match builder {
+            "python" | "pip" | "uv" | "poetry" => Some(ProjectType::Python),
+            "node" | "npm" | "pnpm" | "yarn" => Some(ProjectType::Node),
+            "go" => Some(ProjectType::Go),
+            "static" => Some(ProjectType::Static),
+            _ => None,
+        };
+        let is_installer =
+            project.is_some() && !["python", "node", "go", "static"].contains(&builder);
+        Self {
+            project,
+            installer: is_installer.then_some(builder),
+            ..self
+        }
+    }
 }
 
 /// How to build and run a project.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BuildRecipe {
-    /// The Dockerfile, which exposes the server's port.
+    /// The Dockerfile, which exposes the web server's port.
     pub dockerfile: String,
     /// Each choice with its reason, for the user.
     pub choices: Vec<String>,
     /// The Procfile's `release` command.
     pub release: Option<String>,
+    /// The commands of the Procfile's processes other than `web` and `release`, by name.
+    pub processes: BTreeMap<String, String>,
+    /// Whether the image's command is a web server. If not, only `processes` should run.
+    pub has_web: bool,
 }
 
 /// The reason why no Dockerfile can be generated, with a fix.
@@ -71,7 +112,7 @@ pub struct DetectError(pub String);
 /// Generates the Dockerfile of a project.
 ///
 /// # Errors
-/// Fails if the project is not recognised, has an invalid manifest or has no start command.
+/// Fails if an option is invalid, or the project is not recognised, has an invalid manifest or has no start command.
 pub fn detect(
     files: &dyn SourceFiles,
     options: DetectOptions<'_>,
@@ -87,23 +128,26 @@ pub fn detect(
             "{base:?} is not an image; use host, or a name such as python:3.13"
         )));
     }
-    let procfile = Procfile::parse(&files.text("Procfile")?.unwrap_or_default());
+    variables::check_names(options.build_args)?;
+    let procfile = Procfile::read(files)?;
     let options = DetectOptions {
         command: options.command.or(procfile.web.as_deref()),
         ..options
     };
+    let mut recipe = procfile.recipe();
     let (project, reason) = match options.project {
         Some(project) => (project, "--builder".to_owned()),
-        None => recognise(files, options.command)?,
+        None => recognise::project(files, options.command, &recipe)?,
     };
-    let mut recipe = BuildRecipe::default();
-    recipe.choose(format!("project: {project:?} ({reason})"));
+    recipe
+        .choices
+        .insert(0, format!("project: {project:?} ({reason})"));
     match project {
         ProjectType::Python => python::write(files, options, &mut recipe)?,
         ProjectType::Node => node::write(files, options, &mut recipe)?,
+        ProjectType::Go => go::write(files, options, &mut recipe)?,
         ProjectType::Static => site::write(files, options, &mut recipe)?,
     }
-    procfile.add_to(&mut recipe);
     Ok(recipe)
 }
 
@@ -112,15 +156,15 @@ pub fn detect(
 /// # Errors
 /// Fails if the Procfile is unreadable.
 pub fn with_dockerfile(files: &dyn SourceFiles) -> Result<BuildRecipe, DetectError> {
-    let procfile = Procfile::parse(&files.text("Procfile")?.unwrap_or_default());
-    let mut recipe = BuildRecipe::default();
+    let procfile = Procfile::read(files)?;
+    let mut recipe = procfile.recipe();
+    recipe.has_web = procfile.web.is_some() || recipe.processes.is_empty();
     if procfile.web.is_some() {
         recipe.choose(
             "not used: the Procfile's `web` line, because the Dockerfile sets the command"
                 .to_owned(),
         );
     }
-    procfile.add_to(&mut recipe);
     Ok(recipe)
 }
 
@@ -128,42 +172,14 @@ fn first_present(files: &dyn SourceFiles, names: &[&'static str]) -> Option<&'st
     names.iter().copied().find(|name| files.has(name))
 }
 
-fn recognise(
-    files: &dyn SourceFiles,
-    command: Option<&str>,
-) -> Result<(ProjectType, String), DetectError> {
-    // These often have a package.json or an index.html too, which is not the application.
-    let foreign = [
-        "go.mod",
-        "Cargo.toml",
-        "Gemfile",
-        "composer.json",
-        "index.php",
-        "pom.xml",
-        "mix.exs",
-    ];
-    if let Some(file) = first_present(files, &foreign) {
-        return Err(DetectError(format!(
-            "found {file}, but only Python, Node and static files are recognised; add a Dockerfile, or choose with --builder"
-        )));
-    }
-    match (first_present(files, python::MARKERS), first_present(files, node::MARKERS)) {
-        (Some(python_file), Some(node_file)) => {
-            let is_python = match command {
-                Some(command) => !command.split_whitespace().any(|word| ["node", "npm", "npx", "pnpm", "yarn"].contains(&word)),
-                None => python::has_server(files),
-            };
-            let (project, used, ignored, other) = match is_python {
-                true => (ProjectType::Python, python_file, node_file, "node"),
-                false => (ProjectType::Node, node_file, python_file, "python"),
-            };
-            Ok((project, format!("found {used}; to use {ignored} instead, pass --builder {other}")))
-        }
-        (Some(file), None) => Ok((ProjectType::Python, format!("found {file}"))),
-        (None, Some(file)) => Ok((ProjectType::Node, format!("found {file}"))),
-        (None, None) => match first_present(files, SITE_INDEXES) {
-            Some(file) => Ok((ProjectType::Static, format!("found {file}"))),
-            None => Err(DetectError("found nothing to deploy; add a workload.yaml, compose.yaml, Dockerfile, requirements.txt, pyproject.toml, package.json or index.html".to_owned())),
-        },
-    }
+/// The text of a file that only refines a choice. A missing, huge or binary file counts as empty.
+fn optional_text(files: &dyn SourceFiles, path: &str) -> String {
+    files.text(path).ok().flatten().unwrap_or_default()
+}
+
+/// Whether a word of the shell command is one of `programs`.
+fn mentions(command: &str, programs: &[&str]) -> bool {
+    command
+        .split_whitespace()
+        .any(|word| programs.contains(&word))
 }

@@ -22,19 +22,31 @@ pub(crate) fn write(
         .map_or(".", |(directory, _)| directory);
     write_server(options.base, recipe)?;
     recipe.line(&format!("COPY {directory} ."));
+    recipe.declare(options.build_args);
     recipe.start(options.command.unwrap_or("python3 /serve.py"), python::PORT);
     Ok(())
 }
 
-/// Adds a stage that serves a directory of the first stage as a single-page application.
+/// Adds a stage that serves a directory of the first stage. `fallback` is the page for unknown paths.
 pub(crate) fn write_built(
     directory: &str,
+    fallback: Option<&str>,
     base: Option<&str>,
     recipe: &mut BuildRecipe,
 ) -> Result<(), DetectError> {
+    if let Some(name) = recipe.processes.keys().next() {
+        return Err(DetectError(format!(
+            "the Procfile's `{name}` process cannot run in the image of a static site, which has only the files of {directory}; add a `web` line that serves them"
+        )));
+    }
+    recipe.choose(format!(
+        "static site: {directory} (written by the build script)"
+    ));
     write_server(base, recipe)?;
     recipe.line(&format!("COPY --from=0 /app/{directory} ."));
-    recipe.start("python3 /serve.py --single-page", python::PORT);
+    let flag = fallback.map(|page| format!(" --fallback {page}"));
+    let command = format!("python3 /serve.py{}", flag.unwrap_or_default());
+    recipe.start(&command, python::PORT);
     Ok(())
 }
 

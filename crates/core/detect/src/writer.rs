@@ -1,5 +1,7 @@
 //! Writes Dockerfile instructions. Text from the project is always quoted.
 
+use std::collections::BTreeSet;
+
 use serde_json::json;
 
 use crate::BuildRecipe;
@@ -14,11 +16,49 @@ impl BuildRecipe {
         self.dockerfile.push('\n');
     }
 
-    /// Ends the Dockerfile with its port and shell command.
+    /// Lists the web server's command, if it is known, and then those of the other processes.
+    pub(crate) fn commands(&self, web: Option<&str>) -> Vec<String> {
+        let others = self.processes.values().cloned();
+        web.map(str::to_owned).into_iter().chain(others).collect()
+    }
+
+    /// Declares the build arguments. A changed value repeats every later step, so call this after the installation.
+    pub(crate) fn declare(&mut self, build_args: &[String]) {
+        let names = BTreeSet::from_iter(build_args.iter().map(String::as_str));
+        if !names.is_empty() {
+            self.line(&format!("ARG {}", Vec::from_iter(names).join(" ")));
+        }
+    }
+
+    /// Declares the build arguments that configure an installer, which the installation must see.
+    pub(crate) fn declare_settings(&mut self, build_args: &[String], prefixes: &[&str]) {
+        let is_setting = |name: &&String| {
+            let name = name.to_ascii_uppercase();
+            prefixes.iter().any(|prefix| name.starts_with(*prefix))
+        };
+        self.declare(&Vec::from_iter(
+            build_args.iter().filter(is_setting).cloned(),
+        ));
+    }
+
+    /// Ends the Dockerfile with the web server's port and shell command.
     pub(crate) fn start(&mut self, command: &str, port: u16) {
+        self.has_web = true;
         self.choose(format!("command: {command}"));
-        let script = start_script(command);
         self.line(&format!("ENV PORT={port}\nEXPOSE {port}"));
+        self.set_command(command);
+    }
+
+    /// Ends the Dockerfile of a project that has only the Procfile's other processes.
+    pub(crate) fn start_without_web(&mut self) {
+        self.choose("no web server: the Procfile has no `web` line".to_owned());
+        if let Some(command) = self.processes.values().next().cloned() {
+            self.set_command(&command);
+        }
+    }
+
+    fn set_command(&mut self, command: &str) {
+        let script = start_script(command);
         self.line(&format!("CMD {}", json!(["sh", "-c", script])));
     }
 }

@@ -2,7 +2,15 @@
 
 #![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
-use prism_detect::{BuildRecipe, DetectError, DetectOptions, ProjectType, SourceFiles, detect};
+mod go;
+mod node;
+mod procfile;
+mod python;
+mod variables;
+
+use prism_detect::{
+    BUILDERS, BuildRecipe, DetectError, DetectOptions, ProjectType, SourceFiles, detect, is_project,
+};
 use prism_dockerfile::{BuildPlan, PlanOptions};
 
 const FLASK: (&str, &str) = ("app.py", "app = Flask(__name__)");
@@ -10,6 +18,8 @@ const EXPRESS: (&str, &str) = (
     "package.json",
     r#"{"scripts": {"start": "node a.js"}, "dependencies": {"express": "5"}}"#,
 );
+const GO_MOD: (&str, &str) = ("go.mod", "module example.test/shop/v2\n\ngo 1.22\n");
+const GO_SERVER: &str = "package main\nfunc main() { http.ListenAndServe(address, nil) }";
 
 struct MemoryFiles<'a>(&'a [(&'a str, &'a str)]);
 
@@ -35,12 +45,17 @@ fn recipe_with(files: &[(&str, &str)], options: DetectOptions<'_>) -> BuildRecip
     let recipe = detect(&MemoryFiles(files), options).unwrap();
     let plan = BuildPlan::new(&recipe.dockerfile, &PlanOptions::default())
         .unwrap_or_else(|e| panic!("{e}\n{}", recipe.dockerfile));
-    assert_eq!(plan.exposed_ports().len(), 1);
+    assert_eq!(plan.exposed_ports().len(), usize::from(recipe.has_web));
     recipe
 }
 
 fn recipe(files: &[(&str, &str)]) -> BuildRecipe {
     recipe_with(files, DetectOptions::default())
+}
+
+fn refusal(files: &[(&str, &str)]) -> String {
+    let result = detect(&MemoryFiles(files), DetectOptions::default());
+    result.unwrap_err().0
 }
 
 #[track_caller]
@@ -154,20 +169,9 @@ fn django_is_rooted_at_its_manage_script_and_sees_included_requirements() {
             "install gunicorn\n",
             "PYTHONPATH=/app/site",
             "python site/manage.py collectstatic",
-            " shop.wsgi:application",
+            r#"load("shop.wsgi:application")"#,
         ],
     );
-}
-
-#[test]
-fn a_procfile_sets_the_start_and_release_commands() {
-    let recipe = recipe(&[
-        FLASK,
-        ("Procfile", "web: a && b\r\nrelease: c\r\nworker: d"),
-    ]);
-    assert_in_order(&recipe, &[r#"["sh","-c","a && b"]"#]);
-    assert_eq!(recipe.release.as_deref(), Some("c"));
-    assert!(recipe.choices.concat().contains("`worker`"));
 }
 
 #[test]
@@ -228,7 +232,7 @@ fn a_choice_between_two_languages_or_lock_files_can_be_overridden() {
     options.installer = Some("yarn");
     assert_in_order(
         &recipe_with(&files, options),
-        &["yarn install --frozen-lockfile"],
+        &["yarn --non-interactive install --frozen-lockfile"],
     );
 }
 
@@ -287,11 +291,40 @@ fn a_project_that_cannot_be_built_as_written_is_refused() {
         (vec![("package.json", "{")], "line 1"),
         (vec![("package.json", "[]")], "`start`"),
         (vec![("requirements.txt", "")], "--command"),
-        (vec![FLASK, ("poetry.lock", "")], "poetry.lock"),
+        (vec![FLASK, ("pdm.lock", "")], "pdm.lock"),
         (vec![FLASK, (".python-version", "pypy3")], ".python-version"),
         (vec![EXPRESS, (".nvmrc", ">20 <18")], ".nvmrc"),
     ] {
-        let error = detect(&MemoryFiles(&files), DetectOptions::default()).unwrap_err();
-        assert!(error.0.contains(expected), "{error}");
+        let error = refusal(&files);
+        assert!(error.contains(expected), "{error}");
+    }
+}
+
+#[test]
+fn every_builder_selects_a_project_and_only_a_tool_selects_an_installer() {
+    let choice = |builder| {
+        let options = DetectOptions::default().with_builder(builder);
+        (options.project, options.installer)
+    };
+    assert!(BUILDERS.iter().all(|builder| choice(*builder).0.is_some()));
+    assert_eq!(
+        choice("poetry"),
+        (Some(ProjectType::Python), Some("poetry"))
+    );
+    assert_eq!(choice("go"), (Some(ProjectType::Go), None));
+    assert_eq!(choice("auto"), (None, None));
+}
+
+#[test]
+fn only_code_in_a_known_language_is_a_project() {
+    for (files, expected) in [
+        (vec![FLASK], true),
+        (vec![EXPRESS], true),
+        (vec![GO_MOD, ("main.go", GO_SERVER)], true),
+        (vec![GO_MOD], false),
+        (vec![EXPRESS, ("Gemfile", "")], false),
+        (vec![("index.html", "")], false),
+    ] {
+        assert_eq!(is_project(&MemoryFiles(&files)), expected, "{files:?}");
     }
 }

@@ -1,5 +1,7 @@
 //! Generates the Dockerfile of a Node project.
 
+mod framework;
+mod manager;
 mod packages;
 
 use serde_json::Value;
@@ -7,6 +9,8 @@ use serde_json::Value;
 use crate::version::{LanguageRuntime, VersionRequest};
 use crate::writer::{is_plain_path, port_after, shell_word};
 use crate::{BuildRecipe, DetectError, DetectOptions, SourceFiles, first_present, site};
+use framework::BuildOutput;
+use manager::{PackageManager, dev_engine};
 
 pub(crate) const MARKERS: &[&str] = &["package.json", "server.js"];
 const PORT: u16 = 3000;
@@ -29,14 +33,6 @@ const LTS_NAMES: &[(&str, &str)] = &[
     ("lts/iron", "20"),
     ("lts/hydrogen", "18"),
 ];
-/// Programs that build a static site, and their output directories.
-const SITE_BUILDERS: [(&str, &str); 5] = [
-    ("vite", "dist"),
-    ("astro", "dist"),
-    ("parcel", "dist"),
-    ("vue-cli-service", "dist"),
-    ("react-scripts", "build"),
-];
 const RUNTIME: LanguageRuntime = LanguageRuntime {
     image: "node",
     series: &["24", "22", "20", "18", "16"],
@@ -57,27 +53,35 @@ pub(crate) fn write(
     };
     RUNTIME.write_base(options.base, requested_version(files, &package)?, recipe)?;
     recipe.line("WORKDIR /app");
-    packages::write(files, &package, options.installer, recipe)?;
+    let manager = PackageManager::choose(files, &package, options.installer);
+    recipe.declare_settings(options.build_args, &["NPM_", "PNPM_", "YARN_"]);
+    packages::write(files, &package, &manager, recipe)?;
     recipe.line("ENV NODE_ENV=production HOST=0.0.0.0 PATH=/app/node_modules/.bin:$PATH");
-    if package["scripts"]["build"].is_string() {
-        recipe.line("RUN npm run build");
-    }
-    if let Some(directory) =
-        site_directory(&package).filter(|_| options.command.is_none() && !files.has("server.js"))
-    {
-        recipe.choose(format!(
-            "static site: {directory} (written by the build script)"
-        ));
-        // The server needs Python, which the slim Node images lack.
-        let base = options.base.filter(|base| !RUNTIME.is_own_image(base));
-        return site::write_built(directory, base, recipe);
-    }
-    let command = options.command.map(str::to_owned).or_else(|| start_command(files, &package)).ok_or_else(|| {
-        DetectError("package.json has no `start` script; add one, pass --command, or serve the files with --builder static".to_owned())
-    })?;
-    let script = package["scripts"]["start"]
-        .as_str()
-        .filter(|_| command == "npm start");
+    recipe.declare(options.build_args);
+    let output = framework::output(files, &package);
+    framework::write_build(files, &package, &manager, recipe);
+    let command = match (options.command, output) {
+        (Some(command), _) => command.to_owned(),
+        (None, Some(BuildOutput::Site { directory, fallback })) => {
+            // The server needs Python, which the slim Node images lack.
+            let base = options.base.filter(|base| !RUNTIME.is_own_image(base));
+            return site::write_built(&directory, fallback.as_deref(), base, recipe);
+        }
+        (None, Some(BuildOutput::Server(command))) => command,
+        (None, Some(BuildOutput::Unsupported(error))) => return Err(error),
+        (None, None) if !recipe.processes.is_empty() && !framework::has_server(&package) => {
+            recipe.start_without_web();
+            return Ok(());
+        }
+        (None, None) => start_command(files, &package, &manager).ok_or_else(|| {
+            DetectError("package.json has no `start` script; add one, pass --command, or serve the files with --builder static".to_owned())
+        })?,
+    };
+    let runs_start = matches!(
+        Vec::from_iter(command.split_whitespace())[..],
+        ["npm" | "pnpm" | "yarn", "start"] | ["npm" | "pnpm" | "yarn", "run", "start"]
+    );
+    let script = package["scripts"]["start"].as_str().filter(|_| runs_start);
     recipe.start(
         &command,
         fixed_port(files, script.unwrap_or(&command)).unwrap_or(PORT),
@@ -85,26 +89,20 @@ pub(crate) fn write(
     Ok(())
 }
 
-/// A `start` script that runs the site's builder is a development server.
-fn site_directory(package: &Value) -> Option<&'static str> {
-    let runs = |script: &str, program: &str| {
-        package["scripts"][script]
-            .as_str()
-            .map(|text| text.split_whitespace().any(|word| word == program))
-    };
-    let builder = SITE_BUILDERS.into_iter().find(|(program, _)| {
-        runs("build", program) == Some(true) && runs("start", program) != Some(false)
-    });
-    builder.map(|(_, directory)| directory)
-}
-
-fn start_command(files: &dyn SourceFiles, package: &Value) -> Option<String> {
+fn start_command(
+    files: &dyn SourceFiles,
+    package: &Value,
+    manager: &PackageManager<'_>,
+) -> Option<String> {
     let scripts = &package["scripts"];
     if let Some(start) = scripts["start"].as_str() {
-        // npm would delay every start and stay in memory.
+        // The package manager would delay every start and stay in memory.
         let is_direct =
             start.strip_prefix("node ").is_some_and(is_plain_path) && scripts["prestart"].is_null();
-        return Some(if is_direct { start } else { "npm start" }.to_owned());
+        return Some(match is_direct {
+            true => start.to_owned(),
+            false => format!("{} start", manager.runner()),
+        });
     }
     let main = package["main"]
         .as_str()
@@ -140,7 +138,9 @@ fn requested_version(
             return Ok(Some(request));
         }
     }
+    let runtime = dev_engine(package, "runtime").filter(|it| it["name"] == "node");
     Ok(package["engines"]["node"]
         .as_str()
+        .or(runtime.and_then(|it| it["version"].as_str()))
         .and_then(|range| VersionRequest::in_file("package.json", range)))
 }

@@ -1,10 +1,13 @@
 //! Generates the Dockerfile of a Python project.
 
+mod django;
 mod packages;
+mod poetry;
+mod requirements;
 mod server;
 
 use crate::version::{LanguageRuntime, VersionRequest};
-use crate::{BuildRecipe, DetectError, DetectOptions, SourceFiles};
+use crate::{BuildRecipe, DetectError, DetectOptions, SourceFiles, mentions};
 use packages::PythonPackages;
 
 pub(crate) const PORT: u16 = 8000;
@@ -38,30 +41,52 @@ pub(crate) fn write(
 ) -> Result<(), DetectError> {
     let packages = PythonPackages::read(files, options.installer)?;
     let server = server::find(files);
-    let command = options.command.or(server.as_ref().map(|it| it.command.as_str())).ok_or_else(|| {
-        DetectError("found no Flask, FastAPI or Django application; pass --command with a command that listens on $PORT".to_owned())
-    })?;
-    RUNTIME.write_base(options.base, requested_version(files, &packages)?, recipe)?;
     let framework = server.as_ref().and_then(|it| it.framework);
+    // Beside other processes, a lone script is more likely one of them than a web server.
+    let server = server.filter(|it| {
+        options.command.is_none() && (it.application.is_some() || recipe.processes.is_empty())
+    });
+    let django = server
+        .as_ref()
+        .filter(|_| framework == Some("django"))
+        .and_then(|it| it.application.as_deref());
+    let command = match django {
+        Some(_) => Some(django::command()),
+        None => options
+            .command
+            .or(server.as_ref().map(|it| it.command.as_str()))
+            .map(str::to_owned),
+    };
+    let commands = recipe.commands(command.as_deref());
+    if commands.is_empty() {
+        return Err(DetectError("found no Flask, FastAPI or Django application; pass --command with a command that listens on $PORT".to_owned()));
+    }
+    RUNTIME.write_base(options.base, requested_version(files, &packages)?, recipe)?;
     let mut needed = Vec::from_iter(
         ["gunicorn", "uvicorn"]
             .into_iter()
-            .filter(|name| command.split_whitespace().any(|word| word == *name)),
+            .filter(|name| commands.iter().any(|command| mentions(command, &[*name]))),
     );
     needed.extend(framework);
+    needed.extend(django.map(|_| "whitenoise"));
+    recipe.declare_settings(options.build_args, &["PIP_", "UV_", "POETRY_"]);
     packages.write(&needed, recipe);
     let root = server::import_root(files).map(|root| format!(" PYTHONPATH=/app/{root}"));
     recipe.line(&format!(
         "ENV PYTHONUNBUFFERED=1{}",
         root.unwrap_or_default()
     ));
-    if framework == Some("django")
-        && packages.lists("whitenoise")
-        && let Some(script) = server::manage_script(files)
-    {
-        recipe.line(&format!("RUN python {script} collectstatic --noinput"));
+    recipe.declare(options.build_args);
+    if framework == Some("django") {
+        django::write(files, django, &packages, recipe);
     }
-    recipe.start(command, server::fixed_port(files, command).unwrap_or(PORT));
+    match command {
+        Some(command) => recipe.start(
+            &command,
+            server::fixed_port(files, &command).unwrap_or(PORT),
+        ),
+        None => recipe.start_without_web(),
+    }
     Ok(())
 }
 

@@ -24,16 +24,19 @@ const FRAMEWORKS: [(&str, &str); 4] = [
     ("Quart(", "quart"),
 ];
 
+/// With `--preload`, an application that cannot be imported never opens its port.
+pub(super) const GUNICORN: &str = "gunicorn --preload --threads 8 --bind 0.0.0.0:$PORT";
+const UVICORN: &str = "uvicorn --host 0.0.0.0 --port $PORT";
+
 pub(super) struct PythonServer {
     pub(super) command: String,
     pub(super) framework: Option<&'static str>,
+    /// The application as `MODULE:NAME`, or `None` if the command only runs a script.
+    pub(super) application: Option<String>,
 }
 
 impl PythonServer {
     fn new(framework: &'static str, target: &str, is_factory: bool) -> Self {
-        // With --preload, an application that cannot be imported never opens its port.
-        const GUNICORN: &str = "gunicorn --preload --threads 8 --bind 0.0.0.0:$PORT";
-        const UVICORN: &str = "uvicorn --host 0.0.0.0 --port $PORT";
         let command = match (matches!(framework, "flask" | "django"), is_factory) {
             (true, false) => format!("{GUNICORN} {target}"),
             (true, true) => format!("{GUNICORN} '{target}()'"),
@@ -43,6 +46,7 @@ impl PythonServer {
         Self {
             command,
             framework: Some(framework),
+            application: Some(target.to_owned()),
         }
     }
 }
@@ -206,6 +210,7 @@ pub(super) fn find(files: &dyn SourceFiles) -> Option<PythonServer> {
     Some(PythonServer {
         command: format!("python {script}"),
         framework: used,
+        application: None,
     })
 }
 

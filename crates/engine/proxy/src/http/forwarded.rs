@@ -18,6 +18,8 @@ static X_FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host"
 static X_FORWARDED_PORT: HeaderName = HeaderName::from_static("x-forwarded-port");
 static X_FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
 static X_REAL_IP: HeaderName = HeaderName::from_static("x-real-ip");
+/// Gunicorn lets a proxy that it trusts change the request's path with these headers.
+const WSGI_PATH_HEADERS: [&str; 2] = ["script_name", "path_info"];
 
 /// The header values of a connection's last request. The next request usually needs the same ones.
 #[derive(Default)]
@@ -76,8 +78,11 @@ impl RequestOrigin {
         cache: &ForwardedCache,
     ) {
         let forged = |name: &&HeaderName| {
-            is_forwarding_header(name.as_str())
-                && (!self.peer_is_trusted || name.as_str().contains('_'))
+            let name = name.as_str();
+            match self.peer_is_trusted {
+                true => is_forwarding_header(name) && name.contains('_'),
+                false => is_forwarding_header(name) || WSGI_PATH_HEADERS.contains(&name),
+            }
         };
         let forged: Vec<HeaderName> = headers.keys().filter(forged).cloned().collect();
         for name in forged {

@@ -20,6 +20,8 @@ async fn forwarded_headers_from_other_clients_are_replaced() {
         "X-Forwarded-Host: forged",
         "X-Forwarded-Prefix: forged",
         "Forwarded: for=forged",
+        "SCRIPT_NAME: /forged",
+        "PATH_INFO: /forged",
         "Connection: x-real-ip",
     ];
     let head = forwarded_head(VISITOR, &fields).await;

@@ -73,7 +73,12 @@ pub(crate) fn with_file<T>(
 /// Finds a field such as `volumes[1].size` in a file, or else its closest parent. Returns line 0
 /// if the file has neither.
 pub fn locate_field(name: &str, bytes: &[u8], field: &str) -> TextPosition {
-    let found = with_file(name, bytes, |top| Ok(locate(top, field)));
+    let found = with_file(name, bytes, |top| {
+        Ok(match crate::workload::view::is_view(top) {
+            true => locate(top, &format!("spec.{field}")),
+            false => locate(top, field),
+        })
+    });
     found.ok().flatten().unwrap_or_default()
 }
 

@@ -6,6 +6,7 @@ mod offload;
 mod policy;
 mod route;
 mod validate;
+pub(crate) mod view;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,6 +19,7 @@ use crate::{InstanceSpec, SpecError, decode, document, wire};
 pub use draft::WorkloadDraft;
 pub use policy::{QueueTarget, ScalePolicy, UpdateOrder, UpdatePolicy, WorkloadPolicy};
 pub use route::{RouteSpec, RouteTls};
+pub use view::is_workload_view;
 
 /// A number of identical instances that the cluster keeps running.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,12 +40,21 @@ pub struct WorkloadSpec {
     pub revision_id: Option<String>,
 }
 
-/// Parses a workload file. `name` selects the format as in [`crate::parse_file`].
+/// Parses a workload file, or the `spec` in the output of `workload get`. `name` selects the format
+/// as in [`crate::parse_file`].
 ///
 /// # Errors
 /// Returns the line and field of the first problem.
 pub fn parse_workload_draft(name: &str, bytes: &[u8]) -> Result<WorkloadDraft, SpecError> {
-    document::with_file(name, bytes, |top| decode::workload(top, &BTreeSet::new()))
+    document::with_file(name, bytes, |top| {
+        match top.get("spec") {
+        _ if !view::is_view(top) => decode::workload(top, &BTreeSet::new()),
+        Some(spec) => decode::workload(&spec, &BTreeSet::new()),
+        None => Err(top.error(
+            "this output has no `spec`; run `prismctl workload get` with a token that can submit work",
+        )),
+    }
+    })
 }
 
 /// Like [`parse_workload_draft`], for a caller that uploads no local files.

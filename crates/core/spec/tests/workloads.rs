@@ -310,3 +310,13 @@ fn a_no_break_space_in_a_toml_string_or_comment_is_not_blamed() {
     let error = prism_spec::parse_workload_file("w.toml", text.as_bytes()).unwrap_err();
     assert!(!error.message.contains("no-break"), "{error}");
 }
+
+#[test]
+fn the_output_of_workload_get_is_read_as_its_spec() {
+    let read = |text: &str| prism_spec::parse_workload_file("web.yaml", text.as_bytes());
+    let spec = "{workload: web, image: nginx, replicas: 2}";
+    let output = format!("id: a\nname: other\nreplicas: 5\nspec: {spec}");
+    assert_eq!(read(&output).unwrap(), read(spec).unwrap());
+    let error = read("id: a\nname: web\nspec: null").unwrap_err();
+    assert!(error.to_string().contains("has no `spec`"), "{error}");
+}

@@ -98,6 +98,7 @@ fn kind_of(name: &str, bytes: &[u8]) -> Result<FileKind, Failure> {
             "{name} has the settings of an app, which is built from its directory"
         ))
         .next("prismctl deploy DIRECTORY")),
+        None if prism_spec::is_workload_view(name, bytes) => Ok(FileKind::Work(WorkType::Workload)),
         None if has("include") => Ok(FileKind::Work(WorkType::Stack)),
         None if has("pool") => Ok(FileKind::Pool),
         None if text.lines().any(|line| line.starts_with("FROM ")) => Err(Failure::usage(format!(
@@ -146,6 +147,10 @@ mod tests {
                 FileKind::Work(WorkType::Job),
             ),
             ("pool = \"gpu\"", FileKind::Pool),
+            (
+                "id: a\nspec: {workload: web}",
+                FileKind::Work(WorkType::Workload),
+            ),
         ] {
             assert_eq!(kind_of("-", text.as_bytes()).ok(), Some(kind), "{text}");
         }

@@ -47,6 +47,7 @@ pub(super) async fn send(
     server: &Server,
     out: &CliOutput,
 ) -> Result<(), Failure> {
+    file.note_ignored_fields(out);
     let limit = TimeLimit::start(args.change.time_limit);
     let apply = args.file.request(routes::WorkloadApply, &file.spec);
     let apply = args.loss.add_to(args.change.guard(apply), server).await;

@@ -85,6 +85,9 @@ impl FileArgs {
         file.spec
             .set_inputs(&inputs.spec)
             .map_err(Failure::internal)?;
+        if self.revision_id.is_none() && file.is_view() {
+            file.drop_inherited_id(&server).await?;
+        }
         Ok((file, server))
     }
 }
@@ -139,6 +142,35 @@ impl WorkloadFile {
             Err(error) if is_forbidden_field(&error) => Err(self.source.refusal(error)),
             _ => Ok(()),
         }
+    }
+
+    fn is_view(&self) -> bool {
+        prism_spec::is_workload_view(&self.source.name, &self.source.text)
+    }
+
+    /// The output of `workload get` repeats some settings outside its `spec`.
+    pub(super) fn note_ignored_fields(&self, out: &CliOutput) {
+        if self.is_view() {
+            out.note(&format!(
+                "{} is the output of `workload get`, so only its `spec` applies; edits to other fields are ignored",
+                self.source.name
+            ));
+        }
+    }
+
+    /// The output of `workload get` has the current revision ID, which would skip an edited spec.
+    async fn drop_inherited_id(&mut self, server: &Server) -> Result<(), Failure> {
+        let request = routes::WorkloadGet.at(self.spec.name.as_str());
+        let current = match server.client().call(request).await {
+            Err(ClientError::Api { status: 404, .. }) => return Ok(()),
+            found => found?,
+        };
+        if current.revision_id == self.spec.revision_id
+            && current.spec != Some(self.spec.to_request())
+        {
+            self.spec.revision_id = None;
+        }
+        Ok(())
     }
 
     fn read(path: &Path) -> Result<(Self, Submission), Failure> {

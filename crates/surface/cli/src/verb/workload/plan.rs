@@ -31,6 +31,7 @@ pub struct PlanArgs {
 
 pub(super) async fn run(args: &PlanArgs, server: &Server, out: &CliOutput) -> Result<(), Failure> {
     let (file, server) = args.file.load(server).await?;
+    file.note_ignored_fields(out);
     let plan = args.file.request(routes::WorkloadPlan, &file.spec);
     let request = async || server.client().call(plan.clone()).await;
     let plan = file

@@ -1,5 +1,6 @@
-//! Finds TCP listeners in the kernel's socket tables, without connecting to them.
+//! Finds listeners in the kernel's socket tables, without connecting to them.
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{BufRead, BufReader};
 use std::net::{IpAddr, SocketAddr};
@@ -8,6 +9,8 @@ use std::path::Path;
 use crate::{DriverError, DriverResult};
 
 const LISTEN_STATE: &str = "0A";
+/// The state of a UDP socket that is bound but not connected.
+const UNCONNECTED_STATE: &str = "07";
 const LISTENERS_MAX: usize = 4_096;
 
 /// The listeners in the network namespace of the process with this `/proc` directory. Blocking.
@@ -26,16 +29,30 @@ pub fn process_listeners(process: &Path) -> DriverResult<Vec<SocketAddr>> {
     Ok(found)
 }
 
+/// The TCP and UDP ports on which programs listen in the caller's network namespace. Blocking.
+pub fn host_ports() -> BTreeSet<u16> {
+    let own = Path::new("/proc/self");
+    let tables = ["net/udp", "net/udp6"].map(|name| File::open(own.join(name)));
+    let udp = tables.into_iter().flatten().flat_map(|table| {
+        let rows = BufReader::new(table).lines().skip(1).take(LISTENERS_MAX);
+        rows.map_while(Result::ok)
+            .filter_map(|row| parse_row(&row, UNCONNECTED_STATE))
+    });
+    let tcp = process_listeners(own).unwrap_or_default();
+    udp.chain(tcp).map(|address| address.port()).collect()
+}
+
 /// Parses `/proc/net/tcp` or `tcp6`. Listeners come first, so the connections are not read.
 pub fn parse_listeners(table: impl BufRead) -> Vec<SocketAddr> {
     let rows = table.lines().skip(1).take(LISTENERS_MAX);
-    rows.map_while(|row| parse_row(&row.ok()?)).collect()
+    rows.map_while(|row| parse_row(&row.ok()?, LISTEN_STATE))
+        .collect()
 }
 
-fn parse_row(row: &str) -> Option<SocketAddr> {
+fn parse_row(row: &str, state: &str) -> Option<SocketAddr> {
     let mut columns = row.split_whitespace();
     let (address, port) = columns.nth(1)?.split_once(':')?;
-    if columns.nth(1)? != LISTEN_STATE {
+    if columns.nth(1)? != state {
         return None;
     }
     // The kernel prints an address as 32-bit words in host byte order.

@@ -135,6 +135,9 @@ pub enum DataCall {
     StoreResults(Box<crate::RelayedUpload>),
     /// Inspects or prepares a stack's relative binds. Since data format 4.
     Binds(crate::BindCall),
+    /// Looks up the ports that are in use on the host, and announces them in the node's offers.
+    /// Returns [`DataAnswer::HostPorts`]. Only for nodes with data format 5 or later.
+    HostPorts,
 }
 
 /// A node's record of the attempt that wrote a stream. It outlasts the step in the journal.
@@ -204,6 +207,8 @@ pub enum DataAnswer {
     Skipped(Vec<crate::SkippedPaths>),
     /// A node that has the objects, and the route to their stream. Since protocol version 11.
     Source(NodeId, crate::StreamRoute),
+    /// The ports that are in use on the host.
+    HostPorts(std::collections::BTreeSet<u16>),
 }
 
 impl DataAnswer {

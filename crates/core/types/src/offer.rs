@@ -58,6 +58,9 @@ pub struct NodeOffers {
     /// The ports of Prism's own listeners, open or not. The legacy formats drop them too.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub reserved_ports: BTreeSet<u16>,
+    /// The ports that were in use on the host when the leader last asked, before an allocation.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub host_ports: BTreeSet<u16>,
 }
 
 /// The health and capabilities of one driver on a node.
@@ -106,6 +109,7 @@ impl Default for NodeOffers {
             storage: NodeStorage::default(),
             rights: crate::Rights::NONE,
             reserved_ports: BTreeSet::new(),
+            host_ports: BTreeSet::new(),
         }
     }
 }

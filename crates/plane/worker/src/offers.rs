@@ -1,7 +1,7 @@
 //! The resources that an operator makes available on a node, its image registries and its output
 //! bucket.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use prism_content::{Bucket, Registries};
@@ -79,6 +79,7 @@ pub(crate) fn current(shared: &WorkerShared) -> NodeOffers {
     });
     let volume_generations = generations.collect();
     let data_guards = shared.data_guards.current.lock().clone();
+    let host_ports = shared.host_ports.lock().clone();
     NodeOffers {
         gpus: MilliGpu(gpus.saturating_mul(MilliGpu::ONE.0)),
         managed_volumes,
@@ -89,12 +90,23 @@ pub(crate) fn current(shared: &WorkerShared) -> NodeOffers {
         drivers: shared.drivers.statuses(),
         storage: shared.storage.current(),
         reserved_ports: shared.config.reserved_ports.iter().copied().collect(),
+        host_ports,
         // The full set is reported as `allow_plain`, which every format can store.
         rights: Some(shared.config.rights)
             .filter(|it| !it.covers(prism_types::Rights::NODE))
             .unwrap_or_default(),
         ..present
     }
+}
+
+/// Looks up [`NodeOffers::host_ports`] and signals any change. Random ports would change it every time.
+pub(crate) fn refresh_host_ports(shared: &WorkerShared) -> BTreeSet<u16> {
+    let mut ports = prism_driver::host_ports();
+    ports.retain(|port| !prism_types::is_ephemeral_port(*port));
+    if std::mem::replace(&mut *shared.host_ports.lock(), ports.clone()) != ports {
+        shared.offers_changed.notify_one();
+    }
+    ports
 }
 
 /// Whether the node has offers that can change at run time.

@@ -110,6 +110,8 @@ pub(crate) struct WorkerShared {
     pub(crate) task_ended: tokio::sync::Notify,
     /// The images, volumes and other node features found by the latest check.
     pub(crate) current_offers: parking_lot::Mutex<prism_types::NodeOffers>,
+    /// The ports that were in use on the host when the leader last asked.
+    pub(crate) host_ports: parking_lot::Mutex<BTreeSet<u16>>,
     pub(crate) storage: crate::storage::StorageOffer,
     /// Queued and running tasks, whose output is not complete yet.
     pub(crate) live: parking_lot::Mutex<BTreeSet<TaskRef>>,
@@ -154,6 +156,7 @@ impl WorkerShared {
             volume_inventory: parking_lot::Mutex::default(),
             cleanups: tokio::sync::Semaphore::new(4),
             current_offers: Default::default(),
+            host_ports: Default::default(),
             storage: Default::default(),
             task_ended: tokio::sync::Notify::new(),
             live: parking_lot::Mutex::default(),

@@ -94,6 +94,9 @@ grouped_calls! {
     /// Reads the resource usage of running instances.
     SampleUsage(ids: Vec<InstanceId>) -> Vec<InstanceUsage>
         = Data { call: DataCall::InstanceUsage(ids) }, DataAnswer::InstanceUsage(all) => all;
+    /// Returns the ports that are in use on the host, and announces them in the node's offers.
+    HostPorts() -> std::collections::BTreeSet<u16>
+        = Data { call: DataCall::HostPorts }, DataAnswer::HostPorts(all) => all;
     /// Sums the CPU time of running attempts, in microseconds.
     TaskCpu(tasks: Vec<TaskRef>) -> u64
         = Data { call: DataCall::TaskCpu(tasks) }, DataAnswer::CpuMicros(total) => total;
@@ -149,6 +152,7 @@ impl DataCall {
             | Self::Retain(_)
             | Self::Blobs(_)
             | Self::Binds(_)
+            | Self::HostPorts
             | Self::StoreResults(_)
             | Self::ReadSnapshot(..)
             | Self::RemoveDisks(_) => NAMED,

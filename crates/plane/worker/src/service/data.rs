@@ -7,6 +7,7 @@ use prism_protocol::{ContentQuery, DataAnswer, DataCall, NodeError};
 use prism_types::{AgentId, FailureCause, JobId, Name, Reason, Rejection};
 
 use super::snapshot_transfer::read_part;
+use crate::offers::refresh_host_ports;
 use crate::outputs;
 use crate::session::WorkerShared;
 use crate::staging::{self, images, volumes};
@@ -18,6 +19,15 @@ pub(super) fn respond(shared: &WorkerShared, call: DataCall) -> Result<DataAnswe
         shared.offers_changed.notify_one();
     }
     respond.map_err(io_rejection)
+}
+
+fn volume_usage(shared: &WorkerShared) -> DataAnswer {
+    DataAnswer::Usage(
+        volumes::list(&shared.config)
+            .iter()
+            .map(|(key, size)| (key.clone(), volumes::used_bytes(shared, key), size.0))
+            .collect(),
+    )
 }
 
 fn task_cpu(shared: &WorkerShared, tasks: Vec<prism_types::TaskRef>) -> DataAnswer {
@@ -87,13 +97,9 @@ fn execute(shared: &WorkerShared, call: DataCall) -> io::Result<DataAnswer> {
             crate::storage::refresh(shared);
             removed.map(done)
         }
-        DataCall::Volumes => Ok(DataAnswer::Usage(
-            volumes::list(config)
-                .iter()
-                .map(|(key, size)| (key.clone(), volumes::used_bytes(shared, key), size.0))
-                .collect(),
-        )),
+        DataCall::Volumes => Ok(volume_usage(shared)),
         DataCall::Binds(call) => staging::host_binds::handle_call(shared, call),
+        DataCall::HostPorts => Ok(DataAnswer::HostPorts(refresh_host_ports(shared))),
         DataCall::TaskCpu(tasks) => Ok(task_cpu(shared, tasks)),
         // These involve drivers, so the service routes them to `workloads`.
         DataCall::ResolveImage { .. } | DataCall::InstanceUsage(_) | DataCall::Retain(_) => {

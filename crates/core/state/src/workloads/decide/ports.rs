@@ -85,7 +85,9 @@ pub(super) fn allocate(d: &mut ChangeBuilder<'_>) -> Result<(), Rejection> {
                 if !used.contains(&number)
                     && !state.is_reserved_port(number)
                     && !state.is_granted_elsewhere(&namespace, ServedAddress::Port(number))
-                    && !state.nodes().any(|node| node.port_in_use(port))
+                    && !state.nodes().any(|node| {
+                        node.port_in_use(port) || node.record.offers.host_ports.contains(&number)
+                    })
                 {
                     used.insert(number);
                     break;

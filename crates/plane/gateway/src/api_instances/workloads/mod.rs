@@ -3,6 +3,7 @@
 mod apply;
 mod change;
 pub(crate) mod explain;
+mod host_ports;
 pub(crate) mod image;
 pub(crate) mod instances;
 pub(crate) mod locate;

@@ -194,6 +194,7 @@ impl PreparedApply {
             Some(name) => Some(image::resolve(app, &self.spec, name, caller).await?),
             None => None,
         };
+        super::host_ports::refresh(app, &self.spec).await;
         let instance = Arc::make_mut(&mut self.spec.instance);
         instance.resolved.secret_versions = versions;
         if let Some(image) = image {

@@ -5,6 +5,7 @@ mod metrics;
 mod names;
 mod pools;
 mod readiness;
+mod settings;
 mod stop_order;
 mod traffic;
 

@@ -238,16 +238,22 @@ impl TestCluster {
 
     /// Reports an instance as running and ready, with these open ports.
     pub fn report_ready(&mut self, id: InstanceId, open: &[u16]) {
+        let ports = PortStatus {
+            open: open.iter().copied().collect(),
+            ..PortStatus::default()
+        };
+        self.report_scan(id, ports);
+    }
+
+    /// Reports an instance as running and ready, with the result of a scan.
+    pub fn report_scan(&mut self, id: InstanceId, ports: PortStatus) {
         let record = self.state.instance(id).unwrap();
         let node = record.node.unwrap();
         let mut status = InstanceStatus::new(
             record.generation,
             InstancePhase::Running { since: self.now },
         );
-        status.ports = Some(Box::new(PortStatus {
-            open: open.iter().copied().collect(),
-            ..PortStatus::default()
-        }));
+        status.ports = Some(Box::new(ports));
         self.run(Command::Instance(InstanceCommand::Report {
             node,
             id,

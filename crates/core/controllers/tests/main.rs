@@ -14,6 +14,7 @@ mod lost_data;
 mod migrations;
 mod node_loss;
 mod own_files;
+mod pages;
 mod per_node;
 mod pools;
 mod previews;

@@ -60,8 +60,8 @@ pub enum Effect {
         /// Abort the probe after this time. The manager then counts a failure without an answer.
         timeout: Millis,
     },
-    /// Scan the workload's declared TCP ports and those in the record, and answer with
-    /// [`crate::Input::PortsScanned`]. May overlap an operation.
+    /// Scan the workload's declared TCP ports and those in the record, request the pages that
+    /// need an answer, and reply with [`crate::Input::PortsScanned`]. May overlap an operation.
     ScanPorts {
         /// The instance.
         id: InstanceId,

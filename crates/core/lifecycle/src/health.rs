@@ -77,8 +77,15 @@ impl HealthMonitor {
             Ok(()) => {
                 self.failures = 0;
                 record.slow_start = false;
-                record.health = Health::Healthy;
-                record.health_detail.clear();
+                if record.expected_pages().is_empty() {
+                    record.health = Health::Healthy;
+                } else {
+                    record.health = Health::Starting;
+                }
+                if !record.awaits_pages {
+                    record.awaits_pages = record.health == Health::Starting;
+                    record.health_detail.clear();
+                }
             }
             Err(error) => self.on_failure(record, &error, now),
         }

@@ -144,6 +144,8 @@ pub enum Input {
         /// The result.
         scan: PortScan,
     },
+    /// The `network` rules blocked these destinations. Some may be known already.
+    Blocked(InstanceId, Vec<String>),
     /// The current run has lost its link to the service network. Restarts a workload's instance
     /// whatever its restart policy.
     LinkLost(InstanceId),

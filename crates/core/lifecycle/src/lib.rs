@@ -52,6 +52,7 @@ mod health;
 mod input;
 mod instance;
 mod manager;
+mod pages;
 mod ports;
 mod record;
 

@@ -1,12 +1,12 @@
 //! Schedules the port scans of one run. They decide readiness if there is no health check, and
-//! show the leader which ports the next revision must open.
+//! show the leader which ports the next revision must open. A scan also requests [`pages`].
 
 use prism_types::{BootMs, Health, Millis, PortStatus, ports_text};
 
-use crate::{Effect, SavedInstance};
+use crate::{Effect, SavedInstance, pages};
 
-/// The time after which a scan without an answer is repeated.
-const SCAN_TIMEOUT: Millis = Millis(15_000);
+/// The time after which a scan without an answer is repeated. It outlasts a request for a page.
+const SCAN_TIMEOUT: Millis = Millis(45_000);
 
 /// An undeclared port that opens later than this belongs to something like a debugger.
 const DISCOVERY_PERIOD: Millis = Millis(300_000);
@@ -31,6 +31,8 @@ pub(crate) struct PortMonitor {
     started: BootMs,
     /// Whether a scan of this run has succeeded. An older daemon may have started the run.
     has_result: bool,
+    /// When the first scan for the awaited pages started.
+    pages_since: Option<BootMs>,
 }
 
 impl PortMonitor {
@@ -45,6 +47,7 @@ impl PortMonitor {
             in_flight: None,
             started: BootMs(now.0.saturating_sub(age.0)),
             has_result: record.ports.is_some(),
+            pages_since: None,
         })
     }
 
@@ -54,6 +57,9 @@ impl PortMonitor {
             return None;
         }
         self.in_flight = Some(now.0);
+        if record.awaits_pages {
+            self.pages_since.get_or_insert(now);
+        }
         self.due = now.after(SCAN_TIMEOUT);
         let is_starting = self.age(now) < DISCOVERY_PERIOD || !record.health.is_ready();
         Some(Effect::ScanPorts {
@@ -74,18 +80,39 @@ impl PortMonitor {
             return;
         }
         self.in_flight = None;
+        let is_found = matches!(scan, PortScan::Found(_));
         match scan {
             PortScan::Found(ports) => {
                 self.has_result = true;
                 record.ports = (ports != PortStatus::default()).then(|| Box::new(ports));
             }
-            PortScan::Unsupported if record.awaits_ports() => pass(record),
+            PortScan::Unsupported if record.awaits_ports() || record.awaits_pages => pass(record),
             PortScan::Unsupported | PortScan::Failed => {}
         }
+        let waited = Millis(now.0.saturating_sub(self.pages_since.unwrap_or(now).0));
         if record.awaits_ports() {
             update_readiness(record, self.age(now));
+        } else if record.awaits_pages
+            && record.health == Health::Starting
+            && pages::check_answers(record, waited)
+        {
+            pass(record);
         }
-        self.due = now.after(delay(record, self.age(now)));
+        self.due = now.after(match record.awaits_pages {
+            // Each failed request may put a stack trace into the program's log.
+            true => Millis((waited.0 / 2).clamp(100, 1_000)),
+            false => delay(record, self.age(now)),
+        });
+        if is_found {
+            self.request_pending_pages(record, now);
+        }
+    }
+
+    /// Brings the next scan forward if a page is due for its first request.
+    pub(crate) fn request_pending_pages(&mut self, record: &SavedInstance, now: BootMs) {
+        if self.in_flight.is_none() && record.has_pending_page() {
+            self.due = self.due.min(now.after(Millis(1)));
+        }
     }
 
     fn age(&self, now: BootMs) -> Millis {
@@ -106,8 +133,12 @@ fn update_readiness(record: &mut SavedInstance, age: Millis) {
         return;
     };
     let missing = check.missing(&record.open_ports(), age);
-    if missing.is_empty() {
+    if missing.is_empty() && check.pages.is_empty() {
         return pass(record);
+    }
+    if missing.is_empty() {
+        record.awaits_pages = true;
+        return record.health_detail.clear();
     }
     let is_undeclared = missing.iter().all(|port| check.inherited.contains(port));
     let hint = match check.strict && is_undeclared {
@@ -129,6 +160,10 @@ fn pass(record: &mut SavedInstance) {
     record.port_check = next
         .filter(|check| !check.required.is_empty())
         .map(Box::new);
-    record.health = Health::Unchecked;
+    record.awaits_pages = false;
+    record.health = match record.spec.health_check() {
+        Some(_) => Health::Healthy,
+        None => Health::Unchecked,
+    };
     record.health_detail.clear();
 }

@@ -9,8 +9,8 @@ use prism_spec::{
     image_volume_name,
 };
 use prism_types::{
-    DesiredState, DriverStatus, Health, InstanceId, InstancePhase, InstanceStatus, PortCheck,
-    PortStatus, RunReport, TimeMs, WorkloadReason,
+    BLOCKED_MAX, DesiredState, DriverStatus, Health, InstanceId, InstancePhase, InstanceStatus,
+    PortCheck, PortStatus, RunReport, TimeMs, WorkloadReason,
 };
 use serde::{Deserialize, Serialize};
 
@@ -84,6 +84,12 @@ pub struct SavedInstance {
     /// The run is unhealthy, but keeps running because it has not been healthy yet.
     #[serde(default, skip_serializing_if = "prism_types::is_default")]
     pub(crate) slow_start: bool,
+    /// The ports are open or the health check has passed, and only the pages are outstanding.
+    #[serde(default, skip_serializing_if = "prism_types::is_default")]
+    pub(crate) awaits_pages: bool,
+    /// The first destinations that the `network` rules blocked, in any run.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub blocked: Vec<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -119,6 +125,8 @@ impl SavedInstance {
             port_check: None,
             ports: None,
             slow_start: false,
+            awaits_pages: false,
+            blocked: Vec::new(),
         }
     }
 
@@ -145,6 +153,7 @@ impl SavedInstance {
             driver_status: self.driver_status.clone().filter(|_| self.is_running()),
             ports: self.ports.clone().filter(|_| self.is_running()),
             slow_start: self.slow_start,
+            blocked: self.blocked.clone(),
         })
     }
 
@@ -266,8 +275,20 @@ impl SavedInstance {
             .unwrap_or_default()
     }
 
+    /// Adds the destinations that are new, up to the limit.
+    pub(crate) fn add_blocked(&mut self, destinations: Vec<String>) {
+        for destination in destinations {
+            if self.blocked.len() < BLOCKED_MAX && !self.blocked.contains(&destination) {
+                self.blocked.push(destination);
+            }
+        }
+    }
+
     pub(crate) fn awaits_ports(&self) -> bool {
-        self.health == Health::Starting && self.port_check.is_some() && self.spec.health.is_none()
+        self.health == Health::Starting
+            && self.port_check.is_some()
+            && !self.awaits_pages
+            && self.spec.health_check().is_none()
     }
 
     /// Whether the current run must stop for failing its health check.
@@ -288,6 +309,7 @@ impl SavedInstance {
         };
         self.health_detail.clear();
         self.slow_start = false;
+        self.awaits_pages = false;
         self.ports = None;
     }
 }

@@ -12,6 +12,7 @@ mod health;
 mod moves;
 mod node;
 mod orders;
+mod pages;
 mod pausing;
 mod ports;
 mod properties;

@@ -105,3 +105,14 @@ fn open_ports_are_reported_again_in_a_new_session() {
     node.connect(&[ID]);
     assert!(node.reports[0].ports.as_ref().unwrap().open.contains(&80));
 }
+
+#[test]
+fn each_blocked_destination_is_reported_once_and_outlasts_the_run() {
+    let mut node = needs_port_80();
+    for _ in 0..2 {
+        node.step(Input::Blocked(ID, vec!["a.test".to_owned()]));
+    }
+    node.exit(1);
+    node.settle();
+    assert_eq!(node.reports.last().unwrap().blocked, ["a.test"]);
+}

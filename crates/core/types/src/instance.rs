@@ -6,6 +6,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::{DriverStatus, PortStatus, RunReport, TimeMs, WorkloadReason};
 
+/// The most blocked destinations that are reported for one instance.
+pub const BLOCKED_MAX: usize = 8;
+
 /// The state that the leader wants an instance to reach.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "SCREAMING_SNAKE_CASE")]
@@ -118,6 +121,9 @@ pub struct InstanceStatus {
     /// The run is unhealthy, but keeps running because it has not been healthy yet.
     #[serde(default, skip_serializing_if = "crate::is_default")]
     pub slow_start: bool,
+    /// The first destinations that the `network` rules blocked, in any run.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub blocked: Vec<String>,
 }
 
 impl InstanceStatus {
@@ -134,6 +140,7 @@ impl InstanceStatus {
             driver_status: None,
             ports: None,
             slow_start: false,
+            blocked: Vec::new(),
         }
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use crate::Millis;
+use crate::{ExpectedPage, Millis, PageResult};
 
 /// The most ports that readiness takes from one source, such as a published range.
 pub const WATCHED_PORTS_MAX: usize = 32;
@@ -29,9 +29,15 @@ pub struct PortStatus {
     pub open: BTreeSet<u16>,
     /// Declared or awaited ports that do not.
     pub closed: BTreeSet<u16>,
+    /// The answers to visitors' requests.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub pages: Vec<PageResult>,
+    /// Whether one of those answers keeps the run from being ready.
+    #[serde(skip_serializing_if = "crate::is_default")]
+    pub has_wrong_answer: bool,
 }
 
-/// Decides when an instance without a health check is ready.
+/// Decides when an instance is ready. With a health check, only `pages` applies.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct PortCheck {
@@ -49,6 +55,9 @@ pub struct PortCheck {
     pub brief_wait: Millis,
     /// Whether the wait has no limit, because a rollout can return to a revision that works.
     pub strict: bool,
+    /// The pages to request once the ports are open or the health check has passed.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub pages: Vec<ExpectedPage>,
 }
 
 impl PortCheck {

@@ -25,4 +25,4 @@ pub use egress_proxy::EgressProxy;
 pub use ingress::IngressAccess;
 pub use live_rules::replace_rules;
 pub use relay::maybe_relay;
-pub use settings::{Credential, GuestFiles, Settings, take_refusals};
+pub use settings::{Credential, GuestFiles, Settings, read_refusals, take_refusals};

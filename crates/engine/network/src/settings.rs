@@ -103,6 +103,12 @@ pub(crate) fn refusals_file(dir: &Path, run: &str) -> PathBuf {
     dir.join(format!("{run}.refused"))
 }
 
+/// The first few destinations that were denied to a run, since [`take_refusals`] last cleared them.
+pub fn read_refusals(dir: &Path, run: &RunId) -> Vec<String> {
+    let text = fs::read_to_string(refusals_file(dir, run.as_str())).unwrap_or_default();
+    Vec::from_iter(text.split_terminator(", ").map(str::to_owned))
+}
+
 /// Returns and clears a human-readable list of the first few destinations that were denied to a run.
 pub fn take_refusals(dir: &Path, run: &RunId) -> Option<String> {
     let path = refusals_file(dir, run.as_str());

@@ -10,6 +10,8 @@ use prism_types::named;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+/// A directory with one file of blocked names for each instance.
+pub(crate) const BLOCKED: &str = "blocked";
 pub(crate) const CONTROL_SOCKET: &str = "proxy.sock";
 /// Has a directory of its own, which a container can mount without seeing any key.
 pub(crate) const JOIN_SOCKET: &str = "join/join.sock";

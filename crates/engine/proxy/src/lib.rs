@@ -23,6 +23,7 @@ mod udp;
 mod upstream;
 
 pub use client::{ProxyClient, saved_table, shutdown, shutdown_blocking};
+pub use http::page::request_page;
 pub use prism_tunnel::TunnelCredentials;
 pub use process::{ProxyLauncher, maybe_proxy};
 pub use protocol::{MemberRegistration, ProxyError, ProxySettings};

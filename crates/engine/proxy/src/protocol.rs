@@ -9,14 +9,16 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use prism_services::{EndpointState, MemberIdentity, ProxyReport, TableUpdate};
 use prism_tunnel::TunnelCredentials;
 use prism_types::workload_metrics::TrafficReport;
-use prism_types::{InstanceId, IpRange, NodeId, named};
+use prism_types::{InstanceId, IpRange, NodeId, PageAnswer, PageRequest, WorkloadId, named};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncRead, AsyncReadExt};
 
-pub(crate) const VERSION: u32 = 2;
+pub(crate) const VERSION: u32 = 3;
 /// The first version with [`ProxyRequest::TakeTraffic`].
 pub(crate) const TRAFFIC_VERSION: u32 = 2;
+/// The first version with [`ProxyRequest::RequestPage`].
+pub(crate) const PAGE_VERSION: u32 = 3;
 pub(crate) const MAX_FRAME: usize = 256 << 20;
 
 /// The node's configuration of its proxy.
@@ -54,6 +56,9 @@ pub struct MemberRegistration {
     pub external_dns: bool,
     /// The servers for those queries. Defaults to the host's.
     pub dns: Vec<IpAddr>,
+    /// Keeps the outside names that the member looks up, because nothing else resolves them.
+    #[serde(default)]
+    pub records_blocked: bool,
 }
 
 /// The reason why a member was not registered.
@@ -96,6 +101,12 @@ pub(crate) enum ProxyRequest {
     TakeTraffic {
         call: u64,
     },
+    RequestPage {
+        call: u64,
+        service: WorkloadId,
+        member: Ipv4Addr,
+        page: PageRequest,
+    },
 }
 
 /// A message from the proxy.
@@ -128,6 +139,7 @@ pub(crate) enum CallReply {
     Drained,
     Failed(ProxyError),
     Traffic(Vec<TrafficReport>),
+    Page(PageAnswer),
 }
 
 pub(crate) fn frame(message: &impl Serialize) -> Vec<u8> {

@@ -6,7 +6,7 @@ mod drain;
 mod endpoint;
 mod load;
 mod pools;
-mod proxy_header;
+pub(crate) mod proxy_header;
 mod stream;
 mod traffic;
 

@@ -1,4 +1,4 @@
-//! Tests readiness without a health check.
+//! Tests readiness by ports and pages.
 
 use super::{AS_ROOT, AS_USER, run_as};
 
@@ -20,5 +20,25 @@ fn a_first_apply_warns_about_a_silent_port() {
         r#"start_server
 workload web "command: exec sleep 900, $exposed" 2> warnings
 says 'no connections on port 8000' cat warnings"#,
+    );
+}
+
+#[test]
+fn an_error_page_gets_no_visitor_unless_it_is_intended() {
+    run_as(
+        AS_ROOT,
+        r#"start_server
+page() {
+    echo "--- {workload: web, python: none, files: [server.py], resources: {memory: 512Mi}, grace: 1s,
+        command: exec python3 server.py, update: {deadline: 12s}, $exposed, $1}" | wl apply -
+}
+page "env: {VERSION: v1}"
+start_load fresh 127.0.0.1:8080
+fails 'GET http://web.test/ returned status 500, but the stable revision returned 200' \
+    page "env: {VERSION: v2, STATUS: '500'}"
+touch stop; wait "${loads[0]}"
+lacks v2 cat answers-0
+page "env: {VERSION: v3, STATUS: '503'}, health: none"
+has revision 3"#,
     );
 }

@@ -20,7 +20,7 @@ class RequestHandler(BaseHTTPRequestHandler):
             "/peer": self.client_address,
         }
         body = f"{pages.get(self.path, VERSION)}\n".encode()
-        self.send_response(200)
+        self.send_response(int(os.environ.get("STATUS", "200")))
         self.send_header("Content-Length", str(len(body)))
         self.end_headers()
         self.wfile.write(body)

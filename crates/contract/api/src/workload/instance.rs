@@ -40,13 +40,16 @@ wire! {
         /// Current state.
         pub status: ReplicaState,
         /// Whether the instance is running and has passed its health check or, without one, the wait
-        /// for its ports.
+        /// for its ports. A new revision must also answer the pages that the stable one did.
         pub ready: bool,
         /// Result of the health check.
         pub health: Health,
         /// Declared TCP ports on which a ready instance without a health check does not listen.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub silent_ports: Option<Vec<u16>>,
+        /// The first hosts and addresses that the `network` rules kept the instance from reaching.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub blocked: Option<Vec<String>>,
         /// ID of the instance's node.
         pub node_id: Option<NodeId>,
         /// Name of the instance's node.

@@ -1,5 +1,6 @@
 //! API types for workloads and their instances.
 
+mod blocked;
 mod change;
 mod instance;
 mod network;

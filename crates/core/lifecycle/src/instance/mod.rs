@@ -119,6 +119,9 @@ impl ManagedInstance {
         if let Some(monitor) = &mut self.monitor {
             monitor.on_result(&mut self.record, token, result, now);
         }
+        if let Some(monitor) = &mut self.port_monitor {
+            monitor.request_pending_pages(&self.record, now);
+        }
     }
 
     pub(crate) fn on_probe_skipped(&mut self, token: u64, now: BootMs) {

@@ -92,7 +92,12 @@ impl ManagedInstance {
             // The run has failed, even if it handled the stop signal and exited cleanly.
             if matches!(report.cause, StopCause::None | StopCause::Requested) {
                 report.cause = StopCause::Timeout;
-                report.detail = format!("health check failed: {}", self.record.health_detail);
+                let ports = self.record.ports.as_ref();
+                let summary = match ports.is_some_and(|it| it.has_wrong_answer) {
+                    true => "not ready",
+                    false => "health check failed",
+                };
+                report.detail = format!("{summary}: {}", self.record.health_detail);
             }
         } else {
             self.record.reset_health();

@@ -127,6 +127,7 @@ impl InstanceManager {
             }
             Input::DriverRecovered { kinds, runs } => self.on_driver_recovered(&kinds, runs, now),
             Input::Inventory { kinds, runs } => self.on_inventory(kinds, &runs, now),
+            Input::Blocked(id, all) => self.update(id, now, |it| it.record.add_blocked(all)),
             Input::LinkLost(id) => self.update(id, now, |instance| instance.on_link_lost(now)),
             Input::SetPaused(id, paused) => {
                 self.update(id, now, |instance| {

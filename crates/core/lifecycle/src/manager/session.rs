@@ -48,11 +48,12 @@ impl InstanceManager {
         };
         for instance in self.instances.values_mut() {
             instance.has_desired_state = false;
-            // The handshake's digest leaves out guests and ports, so their status is sent again.
+            // The handshake's digest leaves out these fields, so such a status is sent again.
             instance.reported = instance
                 .record
                 .status()
-                .filter(|status| status.driver_status.is_none() && status.ports.is_none());
+                .filter(|status| status.driver_status.is_none() && status.ports.is_none())
+                .filter(|status| status.blocked.is_empty());
         }
     }
 

@@ -1,6 +1,7 @@
 //! Fixtures for the tests of the service table.
 
 mod names;
+mod pages;
 mod table;
 
 use core::net::Ipv4Addr;

@@ -19,7 +19,7 @@ pub(super) fn program(top: &Cursor<'_>, has_image: bool) -> Result<ProgramSpec, 
         workdir: top.optional("workdir", workdir)?,
         stop_signal: top.optional("stop_signal", signal)?,
         init: top.optional("init", |c| c.boolean())?,
-        ignore_image_health: has_image && health::is_disabled(top),
+        ignore_image_health: health::is_disabled(top),
         ignore_image_volumes: top.optional("image_volumes", |c| c.boolean())? == Some(false),
         ..ProgramSpec::default()
     };

@@ -78,6 +78,7 @@ fn with_spec<Old, New>(record: InstanceRecord<Old>, spec: New) -> InstanceRecord
         driver_status: record.driver_status,
         ports: record.ports,
         slow_start: record.slow_start,
+        blocked: record.blocked,
         address: record.address,
     }
 }

@@ -97,6 +97,7 @@ pub(crate) fn decode(key: &[u8], value: &[u8]) -> Result<StoredInstance, Corrupt
         driver_status: None,
         ports: None,
         slow_start: false,
+        blocked: Vec::new(),
         address: None,
     })
 }

@@ -202,6 +202,9 @@ pub struct InstanceRecord<Spec = Arc<InstanceSpec>> {
     /// The run is unhealthy, but keeps running because it has not been healthy yet.
     #[serde(default, skip_serializing_if = "is_default")]
     pub slow_start: bool,
+    /// The first destinations that the `network` rules blocked for a workload instance.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub blocked: Vec<String>,
 }
 
 impl InstanceRecord {

@@ -13,6 +13,7 @@ mod invariant;
 pub(crate) mod kept_mounts;
 pub(crate) mod key;
 mod migration;
+mod pages;
 mod readiness;
 pub(crate) mod record;
 pub(crate) mod revision;

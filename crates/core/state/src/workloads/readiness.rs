@@ -1,14 +1,16 @@
-//! Works out which ports a replica without a health check must open before it is ready.
+//! Works out which ports a replica must open, and which pages it must answer, before it is ready.
 
 use std::collections::BTreeSet;
 
 use prism_services::DeclaredPorts;
-use prism_types::{DesiredState, InstanceRole, Millis, PortCheck};
+use prism_types::{DesiredState, ExpectedPage, InstanceRole, Millis, PortCheck};
 
 use crate::{InstanceRecord, RevisionRecord, State, WorkloadRecord};
 
 /// The data format of the first release whose workers scan ports.
 const PORT_SCAN_FORMAT: u32 = 4;
+/// The data format of the first release whose workers request pages.
+const PAGE_FORMAT: u32 = 5;
 
 fn declared_ports(workload: &WorkloadRecord, revision: &RevisionRecord) -> DeclaredPorts {
     let (service, earlier) = (&revision.spec.service, &revision.exposure);
@@ -25,8 +27,33 @@ fn brief_wait(workload: &WorkloadRecord) -> Millis {
 }
 
 impl State {
-    /// The check for a new instance, if it has ports to wait for.
+    /// The check for a new instance, if it has ports or pages to wait for.
     pub fn port_check(&self, instance: &InstanceRecord) -> Option<PortCheck> {
+        let (workload, _) = self.serving_replica(instance)?;
+        let pages = self.expected_pages(instance).unwrap_or_default();
+        let without_ports = || {
+            (!pages.is_empty()).then(|| PortCheck {
+                brief_wait: brief_wait(workload),
+                strict: true,
+                ..PortCheck::default()
+            })
+        };
+        let check = self.awaited_ports(instance).or_else(without_ports)?;
+        Some(PortCheck { pages, ..check })
+    }
+
+    /// Only a revision that has never completed a rollout is compared with the stable one.
+    fn expected_pages(&self, instance: &InstanceRecord) -> Option<Vec<ExpectedPage>> {
+        let (workload, own) = self.serving_replica(instance)?;
+        let stable = self.revision(workload.id, workload.stable_revision?)?;
+        let applies = !own.completed
+            && own.number == workload.revision
+            && own.number != stable.number
+            && !self.is_worker_before(PAGE_FORMAT, instance);
+        applies.then(|| super::pages::expected(workload, own, stable))
+    }
+
+    fn awaited_ports(&self, instance: &InstanceRecord) -> Option<PortCheck> {
         let (workload, own) = self.unchecked_replica(instance)?;
         // A revision that has worked before is compared with itself.
         let stable = workload.stable_revision.filter(|_| !own.completed);
@@ -84,11 +111,23 @@ impl State {
 
     /// Whether the instance's node runs a release that does not scan ports.
     pub fn is_on_older_worker(&self, instance: &InstanceRecord) -> bool {
+        self.is_worker_before(PORT_SCAN_FORMAT, instance)
+    }
+
+    fn is_worker_before(&self, format: u32, instance: &InstanceRecord) -> bool {
         let node = instance.node.and_then(|id| self.node(id));
-        node.is_some_and(|node| (1..PORT_SCAN_FORMAT).contains(&node.record.facts.data_format))
+        node.is_some_and(|node| (1..format).contains(&node.record.facts.data_format))
     }
 
     fn unchecked_replica(
+        &self,
+        instance: &InstanceRecord,
+    ) -> Option<(&WorkloadRecord, &RevisionRecord)> {
+        self.serving_replica(instance)
+            .filter(|_| instance.spec.health_check().is_none())
+    }
+
+    fn serving_replica(
         &self,
         instance: &InstanceRecord,
     ) -> Option<(&WorkloadRecord, &RevisionRecord)> {
@@ -96,7 +135,6 @@ impl State {
         let applies = instance.role == InstanceRole::Replica
             && instance.desired == DesiredState::Running
             && instance.spec.is_service_member()
-            && instance.spec.health_check().is_none()
             && !self.is_one_shot(instance);
         self.workload(id)
             .zip(self.revision(id, number))

@@ -47,6 +47,9 @@ pub struct RevisionRecord {
     /// The TCP ports on which a ready replica of this revision last listened.
     #[serde(default, skip_serializing_if = "is_default")]
     pub open_ports: BTreeSet<u16>,
+    /// The best answer that a ready replica of this revision gave for each page.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub pages: Vec<prism_types::PageResult>,
 }
 
 /// The progress of a workload towards its target revision.

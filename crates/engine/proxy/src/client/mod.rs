@@ -1,6 +1,7 @@
 //! The daemon's handle to the proxy.
 
 mod connection;
+mod instances;
 mod state;
 
 use std::io::{self, Write};

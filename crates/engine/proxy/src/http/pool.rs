@@ -40,6 +40,16 @@ pub(super) enum RequestSender {
     Http2(http2::SendRequest<RequestBody>),
 }
 
+/// The settings of every HTTP/1 connection to an instance.
+pub(super) fn http1_builder() -> http1::Builder {
+    let mut builder = http1::Builder::new();
+    builder
+        .max_buf_size(MAX_HEAD_BYTES)
+        .max_headers(MAX_RESPONSE_HEADERS)
+        .title_case_headers(true);
+    builder
+}
+
 impl RequestSender {
     /// Starts a connection, which closes once the sender is dropped and its request has ended.
     pub(super) async fn handshake(stream: UpstreamStream, use_http2: bool) -> hyper::Result<Self> {
@@ -54,12 +64,7 @@ impl RequestSender {
             tokio::spawn(connection);
             return Ok(Self::Http2(sender));
         }
-        let (sender, connection) = http1::Builder::new()
-            .max_buf_size(MAX_HEAD_BYTES)
-            .max_headers(MAX_RESPONSE_HEADERS)
-            .title_case_headers(true)
-            .handshake::<_, RequestBody>(io)
-            .await?;
+        let (sender, connection) = http1_builder().handshake::<_, RequestBody>(io).await?;
         tokio::spawn(connection.with_upgrades());
         Ok(Self::Http1(sender))
     }

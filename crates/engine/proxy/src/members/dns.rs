@@ -18,9 +18,9 @@ use tokio::io::unix::AsyncFd;
 use tokio::net::{TcpStream, UdpSocket};
 use tokio::time::timeout;
 
-use super::shortcuts;
+use super::{blocked, shortcuts};
 use crate::process::ProxyState;
-use crate::{sockets, udp};
+use crate::{blocking, sockets, udp};
 
 const ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(service_net::GATEWAY), PORT);
 /// Short, because instance addresses change with each update.
@@ -82,6 +82,8 @@ async fn respond(
         query,
         protocol,
     )?;
+    let is_outside =
+        reply.rcode() == RCODE::NameError && !reply.has_flags(PacketFlag::AUTHORITATIVE_ANSWER);
     if let [
         ResourceRecord {
             rdata: RData::A(record),
@@ -91,10 +93,18 @@ async fn respond(
     {
         // Installed before the reply, so that even the first connection stays in the kernel.
         shortcuts::offer(proxy.clone(), client, record.address.into()).await;
-    } else if member.external_dns
-        && reply.rcode() == RCODE::NameError
-        && !reply.has_flags(PacketFlag::AUTHORITATIVE_ANSWER)
+    } else if is_outside && let Some(instance) = member.instance.filter(|_| member.records_blocked)
     {
+        // Recorded before the reply, because the program may exit as soon as it has that.
+        let name = reply
+            .questions
+            .first()?
+            .qname
+            .to_string()
+            .to_ascii_lowercase();
+        let dir = proxy.dir.clone();
+        let _only_a_hint = blocking(move || blocked::record(&dir, instance, &name)).await;
+    } else if is_outside && member.external_dns {
         match forward(&member.dns, query, protocol).await {
             Some(forwarded) => return Some(forwarded),
             None => *reply.rcode_mut() = RCODE::ServerFailure,

@@ -1,5 +1,6 @@
 //! The members of the service network on this node, and the router that links them.
 
+pub(crate) mod blocked;
 pub(crate) mod dns;
 mod links;
 pub(crate) mod registry;
@@ -115,6 +116,7 @@ pub(crate) fn unregister(proxy: &ProxyState, key: &str) {
     };
     if let Some(instance) = member.instance {
         proxy.upstreams.set_member(instance, false);
+        blocked::forget(&proxy.dir, instance);
     }
     proxy.members.unsaved.notify_one();
 }

@@ -1,11 +1,13 @@
 //! Serves the daemon's control connections.
 
 use std::io;
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use prism_services::{TableChange, TableUpdate};
 use prism_tunnel::TunnelPeer;
+use prism_types::{PageAccess, PageRequest, WorkloadId};
 use tokio::io::{AsyncWriteExt, BufReader};
 use tokio::net::UnixListener;
 use tokio::net::unix::{ReadHalf, WriteHalf};
@@ -13,7 +15,8 @@ use tokio::sync::mpsc;
 
 use super::ProxyState;
 use crate::protocol::{self, CallReply, ProxyEvent, ProxyRequest, VERSION, frame};
-use crate::{ProxySettings, members, sockets};
+use crate::upstream::{ServiceTarget, TrafficOrigin};
+use crate::{ProxySettings, members, request_page, sockets};
 
 const REPLY_QUEUE: usize = 256;
 
@@ -111,6 +114,19 @@ async fn read_requests(
                 let _ = replies.send(ProxyEvent::Reply { call, reply }).await;
                 continue;
             }
+            ProxyRequest::RequestPage {
+                call,
+                service,
+                member,
+                page,
+            } => {
+                let (proxy, replies) = (proxy.clone(), replies.clone());
+                tokio::spawn(async move {
+                    let reply = visit(&proxy, service, member, &page).await;
+                    let _ = replies.send(ProxyEvent::Reply { call, reply }).await;
+                });
+                continue;
+            }
             ProxyRequest::Shutdown => {
                 proxy.stopping.send_replace(true);
                 proxy.upstreams.report_due().notify_one();
@@ -118,6 +134,25 @@ async fn read_requests(
         }
         proxy.members.shortcuts_stale.notify_one();
     }
+}
+
+async fn visit(
+    proxy: &ProxyState,
+    service: WorkloadId,
+    member: Ipv4Addr,
+    page: &PageRequest,
+) -> CallReply {
+    let origin = match page.access {
+        PageAccess::Published => TrafficOrigin::Published,
+        PageAccess::Http | PageAccess::Https => TrafficOrigin::Route,
+    };
+    let port = page.port;
+    let target = ServiceTarget {
+        service,
+        port,
+        origin,
+    };
+    CallReply::Page(request_page(proxy.upstreams.dial_local(member, target), page).await)
 }
 
 fn configure(proxy: &ProxyState, settings: ProxySettings) {

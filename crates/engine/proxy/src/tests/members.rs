@@ -116,6 +116,7 @@ fn a_task_keeps_its_address_across_a_restart_until_its_job_leaves() {
         address: None,
         external_dns: false,
         dns: Vec::new(),
+        records_blocked: false,
     };
     let mut registry = MemberRegistry::default();
     registry.insert("ticket", member.clone());

@@ -72,7 +72,12 @@ impl Upstreams {
                 .is_some_and(|entry| entry.proxy_protocol.contains(&target.port))
     }
 
-    async fn dial_local(&self, address: Ipv4Addr, target: ServiceTarget) -> io::Result<TcpStream> {
+    /// Connects to a member on this node, whether or not it is ready.
+    pub(crate) async fn dial_local(
+        &self,
+        address: Ipv4Addr,
+        target: ServiceTarget,
+    ) -> io::Result<TcpStream> {
         let connect = |loopback| async move {
             let (socket, host) = self.member_socket(address, TransportProtocol::Tcp, loopback)?;
             // Routes pool their connections. `TcpRelay` enables keepalive on the others if they last.

@@ -9,7 +9,7 @@ const PREFIX: &[u8] = b"\r\n\r\n\0\r\nQUIT\n\x21";
 const TCP_OVER_IPV4: u8 = 0x11;
 const TCP_OVER_IPV6: u8 = 0x21;
 
-pub(super) fn encode(client: ClientAddresses) -> Vec<u8> {
+pub(crate) fn encode(client: ClientAddresses) -> Vec<u8> {
     let ends = [client.peer, client.local];
     let mut header = PREFIX.to_vec();
     match ends.map(|end| end.ip().to_canonical()) {

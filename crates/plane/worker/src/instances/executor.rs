@@ -74,6 +74,10 @@ impl InstanceExecutor {
         stop: CancellationToken,
     ) {
         prism_spawn::task(crate::offers::announce_volumes(self.shared.clone()));
+        prism_spawn::task(super::blocked::watch(
+            self.shared.clone(),
+            self.inbox.clone(),
+        ));
         prism_spawn::task(super::agents::disk_limit::enforce(
             self.shared.clone(),
             self.inbox.clone(),
@@ -226,6 +230,12 @@ impl InstanceExecutor {
                 {
                     report.cause = StopCause::DiskExceeded;
                     report.replace_detail(why);
+                }
+                if matches!(run, ObservedRun::Exited(_))
+                    && let Some(record) = self.manager.record(id)
+                    && let Some(blocked) = super::blocked::find_new(&self.shared, record)
+                {
+                    self.step(blocked);
                 }
                 if !self.hold_agent_exit(id, &mut run) {
                     self.step(Input::Observed { id, run });

@@ -14,12 +14,16 @@ use crate::session::WorkerShared;
 fn registration(shared: &WorkerShared, record: &SavedInstance) -> MemberRegistration {
     let spec = &record.spec;
     let no_egress = spec.kind.blocks_egress();
+    let manages_network = shared.drivers.manages_network(spec);
     MemberRegistration {
         key: record.id.0.to_string(),
         identity: MemberIdentity::of_instance(spec, record.replica.map(|replica| replica.workload)),
         instance: Some(record.id),
         address: record.replica.and_then(|replica| replica.address),
-        external_dns: shared.drivers.manages_network(spec) && !no_egress,
+        external_dns: manages_network && !no_egress,
+        records_blocked: record.replica.is_some()
+            && !manages_network
+            && !spec.attached.has_network(),
         dns: spec.options.dns.clone(),
     }
 }

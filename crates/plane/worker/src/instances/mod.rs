@@ -2,6 +2,7 @@
 //! thread, so that it needs no session and its journal writes delay nothing else.
 
 pub(crate) mod agents;
+mod blocked;
 mod drivers;
 mod execs;
 mod executor;
@@ -12,6 +13,7 @@ mod members;
 mod monitor;
 pub(crate) mod moved;
 mod operations;
+mod pages;
 mod ports;
 pub(crate) mod probes;
 mod readers;

@@ -26,6 +26,9 @@ pub(super) async fn run(
     discover: bool,
 ) {
     let (id, scan) = (record.id, scan(&shared, &record, discover).await);
+    if let Some(blocked) = super::blocked::find_new(&shared, &record) {
+        inbox.input(blocked);
+    }
     inbox.input(Input::PortsScanned { id, token, scan });
 }
 
@@ -49,6 +52,8 @@ async fn scan(shared: &WorkerShared, record: &SavedInstance, discover: bool) -> 
     PortScan::Found(PortStatus {
         closed: &watched.all - &open,
         open,
+        pages: super::pages::answers(shared, driver, record).await,
+        has_wrong_answer: false,
     })
 }
 

@@ -80,6 +80,7 @@ impl PendingLink {
             address: None,
             external_dns: false,
             dns: Vec::new(),
+            records_blocked: false,
         };
         let (membership, (reply, link)) = (Arc::clone(&shared.membership), oneshot::channel());
         prism_spawn::task(async move {

@@ -55,6 +55,7 @@ pub(crate) fn pending(
         driver_status: None,
         ports: None,
         slow_start: false,
+        blocked: Vec::new(),
         address: None,
     }
 }

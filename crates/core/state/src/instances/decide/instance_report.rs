@@ -120,12 +120,14 @@ fn apply_to_sandbox(d: &mut ChangeBuilder<'_>, old: &InstanceRecord, status: &In
 }
 
 fn apply_to_replica(d: &mut ChangeBuilder<'_>, old: &InstanceRecord, status: &InstanceStatus) {
+    let blocked = status.blocked.iter().take(prism_types::BLOCKED_MAX);
     let mut new = InstanceRecord {
         restarts: status.restarts,
         health: status.health,
         cause: status.cause.or(old.cause),
         ports: status.ports.clone(),
         slow_start: status.slow_start,
+        blocked: Vec::from_iter(blocked.map(|it| it.chars().take(DETAIL_MAX).collect())),
         driver_status: status.driver_status.clone(),
         reason: None,
         message: String::new(),
@@ -201,6 +203,7 @@ fn running_message(instance: &InstanceRecord, status: &InstanceStatus) -> String
 
 fn health_message(instance: &InstanceRecord, status: &InstanceStatus) -> String {
     let summary = match status.health {
+        _ if status.ports.as_ref().is_some_and(|it| it.has_wrong_answer) => "not ready",
         _ if status.slow_start => "health check has not passed since the start",
         Health::Starting if instance.spec.health_check().is_none() => "not ready",
         _ => "health check failed",

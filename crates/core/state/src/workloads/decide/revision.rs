@@ -7,6 +7,7 @@ use prism_spec::InstanceSpec;
 use prism_types::{InstanceRole, RevisionCause, RolloutPhase, WorkloadId, is_ephemeral_port};
 
 use crate::decide::draft::ChangeBuilder;
+use crate::workloads::pages;
 use crate::workloads::record::RevisionKey;
 use crate::{
     Change, InstanceChange, InstanceRecord, PortExposure, RevisionRecord, Rollout, State,
@@ -33,6 +34,7 @@ pub(super) fn new(
         exposure: PortExposure::default(),
         one_shot: false,
         open_ports: BTreeSet::new(),
+        pages: Vec::new(),
     }
 }
 
@@ -42,7 +44,7 @@ pub(super) fn store(d: &mut ChangeBuilder<'_>, id: WorkloadId, revision: Revisio
     }
 }
 
-/// Keeps a replica's open ports in its revision, where they outlast a stop-first update.
+/// Keeps a replica's open ports and answers in its revision, where they outlast a stop-first update.
 pub(crate) fn record_open_ports(
     d: &mut ChangeBuilder<'_>,
     old: &InstanceRecord,
@@ -65,19 +67,16 @@ pub(crate) fn record_open_ports(
         && new.health.is_ready()
         && let Some((id, number)) = new.parent.revision_key()
         && let Some(revision) = state.revision(id, number)
-        && open_ports
-            .iter()
-            .map(fixed)
-            .ne(revision.open_ports.iter().map(fixed))
     {
-        store(
-            d,
-            id,
-            RevisionRecord {
-                open_ports,
-                ..revision.clone()
-            },
-        );
+        let known = revision.open_ports.iter().map(fixed);
+        let mut updated = revision.clone();
+        if open_ports.iter().map(fixed).ne(known) {
+            updated.open_ports = open_ports;
+        }
+        if let Some(ports) = &new.ports {
+            updated.pages = pages::merge(&revision.pages, &ports.pages);
+        }
+        store(d, id, updated);
     }
 }
 

@@ -85,6 +85,9 @@ pub(crate) async fn explanation(app: &App, id: WorkloadId) -> ApiResult<ExplainV
     if let Some((slot, outage)) = app.control.read(unmentioned_outage).await {
         summary += &format!("; for replica {slot}, {outage}");
     }
+    let failed = view.rollout.failure.as_ref().and_then(|it| it.instance);
+    let blocked = view.blocked_note_for(|i| i.revision == view.revision || Some(i.id) == failed);
+    summary.extend(blocked.map(|note| format!("; {note}")));
     Ok(ExplainView {
         pools: None,
         cluster: None,

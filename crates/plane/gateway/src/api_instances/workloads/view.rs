@@ -178,6 +178,7 @@ pub(super) fn instance_view(state: &State, instance: &SlotInstance<'_>) -> Insta
         health: record.health,
         silent_ports: Some(Vec::from_iter(state.silent_ports(record)))
             .filter(|ports| !ports.is_empty()),
+        blocked: Some(record.blocked.clone()).filter(|all| !all.is_empty()),
         node_id: record.node,
         node: record
             .node

@@ -54,7 +54,7 @@ pub(crate) fn change_token(state: &State, workload: &WorkloadRecord) -> String {
         (record.id, instance.state(), record.generation, record.node).hash(&mut hasher);
         (record.health as u8, record.restarts, &record.message).hash(&mut hasher);
         record.driver_status.hash(&mut hasher);
-        state.silent_ports(record).hash(&mut hasher);
+        (state.silent_ports(record), &record.blocked).hash(&mut hasher);
         instance.driver_outage(state).hash(&mut hasher);
     }
     format!("{:016x}", hasher.finish())

@@ -19,6 +19,7 @@ pub(super) fn replica(slot: u32, revision: u64, status: ReplicaState) -> Instanc
         message: None,
         guest: None,
         silent_ports: None,
+        blocked: None,
         ..InstanceView::sample()
     }
 }

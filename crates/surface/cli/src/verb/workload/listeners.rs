@@ -57,7 +57,7 @@ fn summaries(view: &WorkloadView) -> impl Iterator<Item = ListenerSummary<'_>> {
     }))
 }
 
-/// Describes the listeners and certificates that have a problem.
+/// Describes the listeners and certificates that have a problem, and blocked outbound traffic.
 pub(crate) fn warnings(view: &WorkloadView) -> Vec<String> {
     let listeners = summaries(view)
         .filter(|listener| !listener.errors.is_empty())
@@ -71,7 +71,11 @@ pub(crate) fn warnings(view: &WorkloadView) -> Vec<String> {
         .iter()
         .filter(|i| i.revision == view.revision);
     let silent = current.find_map(|i| i.silent_ports.as_deref()).map(|ports| format!("workload {} accepts no connections on {}; check the port and address that its program listens on", view.name, ports_text(ports)));
-    listeners.chain(silent).chain(certificates).collect()
+    listeners
+        .chain(silent)
+        .chain(certificates)
+        .chain(view.blocked_note())
+        .collect()
 }
 
 /// Returns whether everything listens, or an error once the nodes have had enough time.

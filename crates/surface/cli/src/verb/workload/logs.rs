@@ -60,6 +60,11 @@ impl LogsArgs {
 }
 
 pub(crate) async fn run(args: &LogsArgs, server: &Server, out: &CliOutput) -> CliResult {
+    let logs = Box::pin(print_all(args, server, out));
+    super::blocked::noted_with(logs, args, server, out).await
+}
+
+async fn print_all(args: &LogsArgs, server: &Server, out: &CliOutput) -> CliResult {
     let select = &args.select;
     let request = routes::WorkloadLogLines
         .at(&select.workload)

@@ -1,6 +1,7 @@
 //! `workload`: subcommand definitions.
 
 mod apply;
+mod blocked;
 pub(crate) mod change;
 mod console;
 pub(super) mod deploy;

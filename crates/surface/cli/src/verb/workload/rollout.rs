@@ -72,6 +72,9 @@ pub(crate) async fn conclude(
     };
     if let Some(instance) = failed.instance {
         tail::note_last_output(view.id, instance, server, out).await;
+        if let Some(note) = view.blocked_note_for(|it| it.id == instance) {
+            out.note(&note);
+        }
     }
     if !detach && view.rollout.phase == RolloutPhase::RollingBack {
         out.note(&format!("rolling back to revision {}", view.revision));

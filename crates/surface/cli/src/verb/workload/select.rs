@@ -20,7 +20,7 @@ pub struct InstanceArgs {
     slot: Option<u32>,
     /// Select the instance with this ID
     #[arg(long, value_name = "ID", conflicts_with = "slot")]
-    instance: Option<InstanceId>,
+    pub(super) instance: Option<InstanceId>,
 }
 
 pub(crate) fn workload_name(text: &str) -> Result<String, &'static str> {

@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use prism_spec::{
-    APP_ORIGIN_LABEL, AppRelease, AppSettings, SpecError, WorkloadSpec, parse_workload_request,
+    APP_NAME_LABEL, APP_ORIGIN_LABEL, AppRelease, AppSettings, SpecError, WorkloadSpec,
+    parse_workload_request,
 };
 use prism_types::{Bytes, Name};
 use serde_json::{Value, json};
@@ -163,9 +164,10 @@ impl AppDefinition<'_> {
     fn after_main(&self, shared: &AppSettings) -> AppSettings {
         let mut dependencies = entries(shared.get("depends_on"));
         dependencies.push(json!({"workload": self.name, "condition": "healthy"}));
-        AppSettings::of(
-            json!({"depends_on": dependencies, "replicas": null, "update": {"before": null}}),
-        )
+        AppSettings::of(json!({
+            "depends_on": dependencies, "labels": {APP_NAME_LABEL: self.name},
+            "replicas": null, "update": {"before": null},
+        }))
     }
 
     /// Adds the defaults and checks the result. Errors name their field after `prefix`.

@@ -1,6 +1,6 @@
 //! Turns the paths in `volumes` into managed volumes.
 
-use prism_spec::{NamedVolume, SpecError, WorkloadSpec};
+use prism_spec::{NamedVolume, SpecError, VolumePath, WorkloadSpec};
 use prism_types::{Bytes, Name};
 use serde_json::{Value, json};
 
@@ -22,11 +22,15 @@ pub(crate) fn managed(app: &Name, purpose: &str, at: &str) -> Value {
 /// Expands `PATH` and `{at: PATH}`. Other entries have their meaning in a workload file.
 pub(crate) fn expand(app: &Name, entry: Value) -> Result<Value, SpecError> {
     let is_managed = entry["name"].is_null() && entry["path"].is_null();
-    let path = entry
+    let stated = entry["at"].as_str().map(|at| VolumePath {
+        at: at.to_owned(),
+        file: false,
+    });
+    let short = entry
         .as_str()
-        .filter(|it| !it.contains(':'))
-        .or(entry["at"].as_str());
-    let Some(path) = path.filter(|_| is_managed) else {
+        .map(VolumePath::parse)
+        .filter(|it| !it.at.contains(':'));
+    let Some(VolumePath { at: path, file }) = short.or(stated).filter(|_| is_managed) else {
         return Ok(entry);
     };
     if !path.starts_with('/') {
@@ -37,6 +41,9 @@ pub(crate) fn expand(app: &Name, entry: Value) -> Result<Value, SpecError> {
     let parts = Vec::from_iter(path.split('/').filter(|it| !matches!(*it, "" | ".")));
     let at = format!("/{}", parts.join("/"));
     let mut volume = managed(app, &at, &at);
+    if file {
+        volume["file"] = true.into();
+    }
     for (key, value) in entry.as_object().into_iter().flatten() {
         volume[key] = value.clone();
     }

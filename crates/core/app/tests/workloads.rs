@@ -138,6 +138,15 @@ fn volumes_have_fixed_names_that_keep_similar_paths_apart() {
 }
 
 #[test]
+fn a_path_with_an_extension_is_a_file() {
+    let is_file = |path: &str| web(&json!({"volumes": [path]}))["volumes"][0]["file"] == true;
+    assert_eq!(
+        ["/app/db.sqlite3", "/app/db:file", "/app/a.d/", "/data"].map(is_file),
+        [true, true, false, false]
+    );
+}
+
+#[test]
 fn every_workload_can_be_applied_again() {
     let settings = json!({"volumes": ["/data"], "with": {"postgres": "host", "redis": true}});
     for (_, spec) in translate(&settings, &with_worker()).unwrap() {

@@ -62,7 +62,7 @@ pub use after::{AfterCondition, after_target, required_target};
 pub use agent::{AgentDraft, AgentProgram, AgentSpec, parse_agent_draft, parse_agent_request};
 pub use agent_rights::{AgentRights, NamePatterns};
 pub use agent_type::AgentTypeSpec;
-pub use app::{APP_ORIGIN_LABEL, AppFile, AppRelease, AppSettings};
+pub use app::{APP_NAME_LABEL, APP_ORIGIN_LABEL, AppFile, AppRelease, AppSettings};
 pub use attachments::{Attachments, NamedVolume, SecretUse};
 pub use beam::env_name as parameter_variable;
 pub use best::BestRef;

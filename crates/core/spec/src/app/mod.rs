@@ -12,3 +12,5 @@ pub use settings::AppSettings;
 
 /// Marks the workloads that run an app's code, and identifies its source.
 pub const APP_ORIGIN_LABEL: &str = "deploy/origin";
+/// Names the app of a worker, whose workload has another name.
+pub const APP_NAME_LABEL: &str = "deploy/app";

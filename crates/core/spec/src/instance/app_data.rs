@@ -75,7 +75,7 @@ impl KindSpec {
 impl InstanceSpec {
     /// Whether this runs the code of an app from `prismctl deploy`.
     pub fn runs_app_code(&self) -> bool {
-        self.labels.contains_key("deploy/origin") && self.service.stack.is_none()
+        self.labels.contains_key(crate::APP_ORIGIN_LABEL) && self.service.stack.is_none()
     }
 
     /// The volumes that this spec adds to `old`, and that start with the files of an `old` replica.

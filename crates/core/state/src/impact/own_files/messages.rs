@@ -3,15 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use prism_spec::{NamedVolume, VolumePath};
+use prism_spec::{APP_NAME_LABEL, NamedVolume, VolumePath};
 use prism_types::{FileSample, Name, OwnDatabase};
 
 use super::{DiscardedReplica, FileHandover, SurveyedReplica, holds};
 use crate::DataEffect::{Delete, Keep};
 use crate::{DataEffect, DataImpact, DataKind};
-
-/// Names the app of a workload that has another name, such as a worker process.
-const APP_LABEL: &str = "deploy/app";
 
 pub(super) struct LossReport<'a> {
     pub surveyed: &'a [SurveyedReplica],
@@ -151,7 +148,7 @@ impl LossReport<'_> {
                 keeper.or_else(|| suggestion(&it.replica, database))
             }));
         }
-        let label = replica.spec.labels.get(APP_LABEL);
+        let label = replica.spec.labels.get(APP_NAME_LABEL);
         let app = label.map_or(replica.workload.as_str(), String::as_str);
         let mut text = format!("prismctl deploy --name {} --no-build", shell_word(app));
         if replica.spec.namespace.as_str() != "default" {

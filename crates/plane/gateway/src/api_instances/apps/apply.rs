@@ -17,7 +17,7 @@ use crate::api_instances::stacks::push::{GitTarget, is_push};
 use crate::api_instances::stacks::request::{StackKey, require_verb};
 use crate::api_instances::stacks::secrets::SavedRequest;
 use crate::api_instances::stacks::{background, git};
-use crate::api_instances::{impact, workloads};
+use crate::api_instances::{impact, own_files, workloads};
 use crate::api_jobs::submit;
 use crate::app::{App, run_to_completion};
 use crate::handler::api_error::{ApiError, ApiResult};
@@ -180,11 +180,17 @@ async fn commit(
         .await?;
     let _locks = lock_workloads(app, &prepared).await;
     // Nothing would remove the volumes and secrets after a refusal.
-    let (data_impact, mut notes) = app
+    let (mut data_impact, mut notes) = app
         .control
         .read(|s| dry_run(app, s, request, &prepared))
         .await?;
+    let removed = |s: &State| Vec::from_iter(prepared.removed(s).iter().map(|it| it.id));
+    let removed = app.control.read(removed).await;
+    let files = own_files::impact(app, &Vec::from_iter(prepared.specs()), &removed).await;
+    data_impact.extend_from_slice(&files.entries);
     impact::require_consent(request, &data_impact)?;
+    files.reserve_volumes(app).await?;
+    edited.warnings.extend(files.warnings);
     for (_, workload) in prepared
         .workloads
         .iter_mut()

@@ -33,7 +33,10 @@ pub(crate) fn rollback_warnings(
                 .iter()
                 .any(|it| field.starts_with(it))
     };
-    let changes = current.changed_fields(&target.spec).into_iter();
+    let returning = state.rollback_spec(workload, target);
+    let changes = current
+        .changed_fields(returning.as_ref().unwrap_or(&target.spec))
+        .into_iter();
     let fields = Vec::from_iter(changes.map(|it| it.field).filter(is_setting));
     if !fields.is_empty() {
         warnings.push(format!(

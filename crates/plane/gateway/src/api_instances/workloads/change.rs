@@ -108,7 +108,14 @@ fn affected_data(
         true => DataAction::Scale(&spec),
         false => DataAction::Replace(&spec),
     };
-    let replicas = state.discarded_by_change(workload, &spec, number);
+    let mut replicas = state.discarded_by_change(workload, &spec, number);
+    if matches!(change, WorkloadChange::Rollback { .. }) && target.number != workload.revision {
+        for (process, revision) in state.rollback_companions(workload, target) {
+            if revision.is_none_or(|it| it.number != process.revision) {
+                replicas.extend(state.discarded_by_removal(process.id));
+            }
+        }
+    }
     Some((impact::of(state, &action), replicas))
 }
 

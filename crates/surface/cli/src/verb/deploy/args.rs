@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use clap::Args;
 use clap::builder::PossibleValuesParser;
 use prism_app::AddonKind;
+use prism_spec::VolumePath;
 use prism_types::{Bytes, MilliCpu, Millis, Name, PublishedPort, parse_duration};
 use serde_json::Value;
 
@@ -77,7 +78,7 @@ pub(super) struct SettingArgs {
     /// Expose this secret as an environment variable; may be repeated
     #[arg(long, value_name = "NAME")]
     pub(super) secret: Vec<String>,
-    /// Keep this directory or file across deploys, in a managed volume; may be repeated
+    /// Keep this directory, or this file if its name has an extension, in a managed volume; may be repeated
     #[arg(long, value_name = "PATH", value_parser = absolute_path)]
     pub(super) volume: Vec<String>,
     /// Add `postgres` or `redis`, and pass its URL as DATABASE_URL or REDIS_URL; IMAGE can be `host`; may be repeated
@@ -129,7 +130,7 @@ pub(super) struct DeployBuildArgs {
     /// Like --network, for the build [default: internet]
     #[arg(long, value_delimiter = ',', value_name = "WHERE", value_parser = network)]
     pub(super) build_network: Vec<String>,
-    /// Memory limit of each build step [default: half of the free memory, at most 8Gi]
+    /// Memory to reserve for each build step, and its limit [default: reserve 64Mi; limit to 75% of the node's memory, from 1Gi to 8Gi]
     #[arg(long, value_name = "MEMORY")]
     pub(super) build_memory: Option<Bytes>,
 }
@@ -162,7 +163,7 @@ fn port(text: &str) -> Result<Value, &'static str> {
 }
 
 fn absolute_path(text: &str) -> Result<String, &'static str> {
-    match text.starts_with('/') && !text.contains(':') {
+    match text.starts_with('/') && !VolumePath::parse(text).at.contains(':') {
         true => Ok(text.to_owned()),
         false => Err("expected one path that starts with /"),
     }

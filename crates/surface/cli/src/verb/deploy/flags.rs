@@ -1,7 +1,7 @@
 //! Turns the flags of `deploy` and `env` into a patch of an app's settings.
 
 use prism_app::{AddonKind, entries, sets_variable};
-use prism_spec::AppSettings;
+use prism_spec::{AppSettings, VolumePath};
 use serde_json::{Map, Value, json};
 
 use super::args::{DeployBuildArgs, SettingArgs, VariableArgs};
@@ -107,7 +107,11 @@ impl<'a> SettingsPatch<'a> {
             self.edit_list("secrets", |all| add_unless(all, name, is_secret));
         }
         for path in &flags.volume {
-            self.edit_list("volumes", |all| add_unless(all, path, is_volume));
+            self.edit_list("volumes", |all| {
+                // Another spelling can turn a file into a directory.
+                all.retain(|it| !it.is_string() || it == path || !is_volume(it, path));
+                add_unless(all, path, is_volume);
+            });
         }
         for name in &flags.without {
             match AddonKind::named(name) {
@@ -175,7 +179,7 @@ fn is_secret(entry: &Value, name: &str) -> bool {
 
 fn is_volume(entry: &Value, path: &str) -> bool {
     let at = entry.as_str().or(entry["at"].as_str());
-    at.is_some_and(|at| at.trim_end_matches('/') == path.trim_end_matches('/'))
+    at.is_some_and(|at| VolumePath::parse(at).at == VolumePath::parse(path).at)
 }
 
 fn add_unless(all: &mut Vec<Value>, text: &str, is_same: fn(&Value, &str) -> bool) {

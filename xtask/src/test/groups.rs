@@ -112,6 +112,13 @@ pub const GROUPS: &[Group] = &[
         work: GroupWork::Tests("programs", RunAs::Caller),
     },
     Group {
+        name: "starters",
+        about: "newly generated Python, Node and Go projects, deployed behind an HTTPS route",
+        phase: GroupPhase::Serial,
+        long_only: true,
+        work: GroupWork::Tests("starters", RunAs::Caller),
+    },
+    Group {
         name: "remote-cli",
         about: "end-to-end tests with the remote-only prismctl",
         phase: GroupPhase::Serial,

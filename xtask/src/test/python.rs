@@ -23,9 +23,12 @@ const SCENARIOS: &str = "test/scenarios/on_runner.py";
 const TYPED_PYTHON: &[&str] = &[
     "bench/src/deploy",
     "crates/contract/frontend/src/interpreter/prism_interpreter",
+    "crates/core/detect/src/serve.py",
     "examples/pool-provider",
     "examples/stack/app",
     "test/e2e/tests/builds/describe.py",
+    "test/e2e/tests/builds/site_client.py",
+    "test/e2e/tests/builds/starters",
     "test/e2e/tests/services",
     "test/e2e/tools",
 ];

@@ -1,5 +1,7 @@
 //! Tests `build` and `deploy`. Each script has its own network namespace.
 
+mod starters;
+
 use prism_driver_kit::docker::DockerEngine;
 use prism_e2e::TestEnv;
 use prism_test_kit::{every_test, long, needs};
@@ -105,6 +107,11 @@ fn added_servers_keep_their_data_and_passwords() {
 #[needs(root)]
 fn an_ordinary_account_changes_settings() {
     run(AS_USER, "settings");
+}
+
+#[test]
+fn a_static_site_has_validators_compression_and_ranges() {
+    run(AS_ROOT, "site");
 }
 
 #[test]

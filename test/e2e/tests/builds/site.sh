@@ -1,0 +1,14 @@
+start_server
+mkdir -p web/{docs,_astro,.well-known}
+for page in index docs/index about 404; do echo "$page" > "web/$page.html"; done
+seq 50000 > web/app.js; : > web/empty.txt; echo hashed > web/_astro/a.js; echo private > web/.hidden; echo public > web/.well-known/a
+ln -s /serve.py web/link
+deploy web --image host
+python3 site_client.py "${url#http://}"
+
+# A copy is stale after a change that keeps the size and the date.
+etag() { python3 -c 'import sys, urllib.request as r; print(r.urlopen(sys.argv[1]).headers["ETag"])' "$url/$1"; }
+before=$(etag about) unchanged=$(etag app.js)
+echo ABOUT > web/about.html; touch -r web/index.html web/about.html
+deploy web
+[ "$(etag about)" != "$before" ]; same "$(etag app.js)" "$unchanged"

@@ -3,7 +3,7 @@
 use prism_spec::{AppRelease, AppSettings, SpecError};
 use serde_json::{Value, json};
 
-use crate::{entries, invalid};
+use crate::{entries, invalid, sets_variable};
 
 const DEFAULT_PORT: u16 = 8000;
 
@@ -81,6 +81,16 @@ pub(crate) fn fields(settings: &AppSettings, port: u16, is_private: bool) -> App
         let address = if is_private { "127.0.0.1" } else { "0.0.0.0" };
         publish.push(format!("{address}:0:{port}").into());
     }
+    let mut env = json!({"PORT": port.to_string()});
+    if publish.is_empty() && !routes.is_empty() {
+        let secrets = entries(settings.get("secrets"));
+        for (name, value) in prism_detect::ROUTE_VARIABLES {
+            let is_secret = secrets.iter().any(|it| sets_variable(it, name));
+            if settings.get("env")[name].is_null() && !is_secret {
+                env[name] = json!(value);
+            }
+        }
+    }
     let published = publish.into_iter().map(|entry| {
         let outside = entry
             .as_str()
@@ -89,7 +99,7 @@ pub(crate) fn fields(settings: &AppSettings, port: u16, is_private: bool) -> App
     });
     let list = |items: Vec<Value>| (!items.is_empty()).then_some(items);
     AppSettings::of(json!({
-        "env": {"PORT": port.to_string()},
+        "env": env,
         "publish": list(published.collect()),
         "routes": list(routes.into_iter().map(|it| route(it, port)).collect()),
         "health": health(settings.get("health"), port),

@@ -26,7 +26,7 @@ fn an_adopted_app_produces_the_same_workload() {
         json!({"publish": "0.0.0.0:0:3000"}),
         json!({}),
         json!({
-            "routes": [{"host": "a.example", "port": 3000, "tls": "auto"}], "env": {"A": "1"}, "secrets": ["key"],
+            "routes": [{"host": "a.example", "port": 3000, "tls": "auto"}], "env": {"A": "1", "FORWARDED_ALLOW_IPS": "*"}, "secrets": ["key"],
             "network": "internet", "resources": {"cpu": 2, "memory": "256Mi"}, "command": ["sh", "-c", "exec serve"],
             "health": {"http": "/", "port": 3000}, "volumes": [{"name": "data", "at": "/data"}],
         }),

@@ -192,3 +192,11 @@ fn an_invalid_setting_is_named() {
         assert_eq!(translate(&settings, &release()).unwrap_err().field, field);
     }
 }
+
+#[test]
+fn forwarded_headers_are_trusted_only_where_every_request_passes_a_route() {
+    let trusted = |settings| web(&settings)["env"]["FORWARDED_ALLOW_IPS"].clone();
+    assert!(trusted(json!({"routes": ["a.example"]})).is_string());
+    assert!(trusted(json!({"routes": ["a.example"], "publish": ["80:PORT"]})).is_null());
+    assert!(trusted(json!({})).is_null());
+}

@@ -1,7 +1,6 @@
 //! Derives the requests that a workload's visitors send from its routes and published ports.
 
-use prism_spec::{InstanceSpec, RouteSpec, RouteTls};
-use prism_types::service_net::DEPLOY_LABEL;
+use prism_spec::{APP_ORIGIN_LABEL, InstanceSpec, RouteSpec, RouteTls};
 use prism_types::{PageAccess, PageRequest, PortProtocol, PublishedPort};
 
 /// The most pages that are requested from one instance.
@@ -47,7 +46,7 @@ pub fn page_requests(
 }
 
 fn app_port<'a>(spec: &InstanceSpec, publish: &'a [PublishedPort]) -> Option<&'a PublishedPort> {
-    spec.labels.get(DEPLOY_LABEL)?;
+    spec.labels.get(APP_ORIGIN_LABEL)?;
     let inside: u16 = spec.env.get("PORT")?.parse().ok()?;
     publish
         .iter()

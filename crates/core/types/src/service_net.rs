@@ -29,5 +29,3 @@ pub const INTERFACE: &str = "svc0";
 pub fn contains(address: Ipv4Addr) -> bool {
     (address.to_bits() ^ NETWORK.to_bits()).leading_zeros() >= u32::from(PREFIX_LEN)
 }
-/// The label of a workload that `prismctl deploy` created. Such a workload serves HTTP on `$PORT`.
-pub const DEPLOY_LABEL: &str = "deploy/origin";

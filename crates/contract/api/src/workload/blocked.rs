@@ -1,6 +1,6 @@
 //! Describes the outbound traffic that a workload's `network` rules blocked.
 
-use prism_types::service_net::DEPLOY_LABEL;
+use prism_spec::{APP_NAME_LABEL, APP_ORIGIN_LABEL};
 use prism_types::{BLOCKED_MAX, EgressRule};
 
 use super::{InstanceView, WorkloadView};
@@ -25,8 +25,8 @@ impl WorkloadView {
             [only] if only.parse::<EgressRule>().is_ok() => only,
             _ => "HOST",
         };
-        let fix = match (self.labels.contains_key(DEPLOY_LABEL), &self.stack) {
-            (true, _) => format!("deploy with --network {rule}"),
+        let fix = match (self.labels.contains_key(APP_ORIGIN_LABEL), &self.stack) {
+            (true, _) => self.allow_command(rule),
             (false, Some(_)) => format!("add {rule} to `network` in the service's `x-prism`"),
             (false, None) => format!("add {rule} to `network` in the workload's file"),
         };
@@ -35,5 +35,23 @@ impl WorkloadView {
             self.name,
             all.join(", ")
         ))
+    }
+
+    /// `--network` replaces an app's rules, so the command repeats those that it has.
+    fn allow_command(&self, rule: &str) -> String {
+        let stated = self.spec.as_ref().map(|spec| &spec["network"]);
+        let rules = stated.into_iter().flat_map(|it| match it.as_array() {
+            Some(all) => all.as_slice(),
+            None => std::slice::from_ref(it),
+        });
+        let rules = rules.filter_map(|it| it.as_str().filter(|it| *it != "none"));
+        let flag = |rule: &str| match rule.contains(['*', '[']) {
+            true => format!(" --network '{rule}'"),
+            false => format!(" --network {rule}"),
+        };
+        let flags = String::from_iter(rules.chain([rule]).map(flag));
+        let app = self.labels.get(APP_NAME_LABEL).map(String::as_str);
+        let app = app.unwrap_or(self.name.as_str());
+        format!("run: prismctl deploy --name {app} --no-build{flags}")
     }
 }

@@ -87,8 +87,8 @@ pub(super) struct SettingArgs {
     /// Do not run this server or Procfile process; a server's volume is kept; may be repeated
     #[arg(long, value_name = "NAME")]
     pub(super) without: Vec<String>,
-    /// Restart an instance that fails to answer this URL path, such as /healthz
-    #[arg(long, value_name = "PATH", value_parser = absolute_path)]
+    /// Restart an instance that fails to answer this URL path, such as /healthz; `none` turns off all checks
+    #[arg(long, value_name = "PATH", value_parser = health_path)]
     pub(super) health: Option<String>,
     /// Return a setting to its default, such as build.target or resources.memory; may be repeated
     #[arg(long, value_name = "FIELD")]
@@ -159,6 +159,13 @@ fn port(text: &str) -> Result<Value, &'static str> {
         Ok(port @ 1..) => Ok(port.into()),
         _ if text == "none" => Ok(text.into()),
         _ => Err("expected a port from 1 to 65535, or none"),
+    }
+}
+
+fn health_path(text: &str) -> Result<String, &'static str> {
+    match text.starts_with('/') || text == "none" {
+        true => Ok(text.to_owned()),
+        false => Err("expected a URL path such as /healthz, or none"),
     }
 }
 

@@ -148,6 +148,7 @@ pub const TOOLS: &[Tool] = &[
     Tool::for_long_tier("pebble_ari", "/opt/prism-test/pebble/usr/bin/pebble"),
     Tool::for_long_tier("podman", "/opt/prism-test/servers/bin/podman").also("dpkg dpkg-query"),
     Tool::for_long_tier("scikit_learn", "/opt/prism-test/venv/bin/python"),
+    Tool::for_long_tier("postgres_image", "/opt/prism-test/postgres-image.tar"),
     Tool::for_long_tier("starter_fixtures", "/opt/prism-test/starters /opt/prism-test/starter-tools"),
     Tool::for_long_tier("tsc", "tsc").includes(&["node"]),
     Tool::for_long_tier("vault", "/opt/prism-test/servers/bin/vault"),

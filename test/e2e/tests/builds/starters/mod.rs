@@ -1,6 +1,6 @@
 //! Deploys the projects that frameworks' own tools generate, each behind an HTTPS route, and uses them.
 
-use prism_test_kit::every_test;
+use prism_test_kit::{every_test, needs};
 
 use super::{AS_ROOT, run_after};
 
@@ -18,6 +18,12 @@ echo '. starters/starters.sh; {function}' > starter.sh"
 #[test]
 fn a_django_user_logs_in_to_a_styled_admin() {
     check("django");
+}
+
+#[test]
+#[needs(postgres_image)]
+fn django_with_postgres_and_a_worker_fails_no_request_on_its_second_day() {
+    check(". starters/shop.sh");
 }
 
 #[test]

@@ -33,7 +33,7 @@ fn running_app(server: &Server) -> Value {
 }
 
 fn apply(server: &Server, spec: &Value, flags: &[&str], status: i32) -> String {
-    let file = server.place.write("app.yaml", &spec.to_string());
+    let file = server.place.write("app.yaml", spec.to_string());
     let args = [&["workload", "apply", &file], flags].concat();
     server.ctl(&args).expect(status).stderr
 }

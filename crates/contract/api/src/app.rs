@@ -31,7 +31,7 @@ wire! {
         pub commit: Option<String>,
         /// Whether a push is being checked out, built or applied.
         pub deploying: bool,
-        /// Why a push has failed since the last deploy.
+        /// Why a push has failed since the last deploy, or else why the last rollout failed.
         pub last_error: Option<String>,
         /// Name of the token that made the last change, if known.
         pub author: Option<String>,
@@ -57,6 +57,8 @@ wire! {
         pub origin: Option<String>,
         /// Whether a new app without `publish` or `routes` listens only on loopback. Default: `true`.
         pub private: Option<bool>,
+        /// Refuses the change unless the app has this version. A patch replaces lists, so pass it with them.
+        pub version: Option<u64>,
     }
 
     /// A built image, and what its source says about running it.
@@ -66,6 +68,10 @@ wire! {
         pub image: String,
         /// The source's Git commit.
         pub commit: Option<String>,
+        /// Identifies the source's files, so that code that was rolled back is recognised in another image.
+        pub source: Option<String>,
+        /// The directory of the image that holds the code. A volume that would hide it is refused.
+        pub code_directory: Option<String>,
         /// The image's web port. Default: 8000.
         pub port: Option<u16>,
         /// Whether the source has no web process.
@@ -96,6 +102,8 @@ impl From<AppRelease> for AppReleaseBody {
         Self {
             image: release.image,
             commit: release.commit,
+            source: release.source,
+            code_directory: release.code_directory,
             port: release.port,
             workers_only: Some(release.workers_only),
             release_command: release.release_command,
@@ -109,6 +117,8 @@ impl From<AppReleaseBody> for AppRelease {
         Self {
             image: body.image,
             commit: body.commit,
+            source: body.source,
+            code_directory: body.code_directory,
             port: body.port,
             workers_only: body.workers_only.unwrap_or(false),
             release_command: body.release_command,

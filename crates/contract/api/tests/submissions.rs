@@ -186,6 +186,7 @@ fn the_workload_schema_matches_the_parser() {
         "pids": 5, "resources": {"cpu": 1}, "env": {"A": "b"}, "labels": {"a": "b"}, "grace": "1s",
         "volumes": [{"name": "data"}], "network": "internet", "publish": [8080], "secrets": ["key"],
         "devices": ["scope"], "restart": "on-failure", "health": {"http": "/", "port": 8080},
+        "reserve": {"memory": "32Mi"},
     });
     let custom = json!({"name": "web", "kind": "custom", "replicas": 2, "config": {"a": "b"}});
     let container = json!({

@@ -6,6 +6,9 @@ use std::path::PathBuf;
 use prism_types::Bytes;
 use serde::{Deserialize, Serialize};
 
+/// Why a runtime refuses a volume for one file.
+pub const NO_FILE_MOUNTS: &str = "this node's supervisor is too old to mount a volume for one file; stop the node's work, restart prismd, and start the work again";
+
 /// The address that the network relay translates to the host's loopback.
 pub const HOST_GATEWAY: Ipv4Addr = Ipv4Addr::new(192, 0, 0, 3);
 

@@ -24,7 +24,9 @@ pub mod work_paths;
 
 pub use build_op::{BuildContext, BuildOp, BuildReport, ContextEntry, StepInputs};
 pub use build_step::{BuildMount, BuildMountSource, BuildSettings};
-pub use container::{ContainerSettings, HOST_GATEWAY, MemoryMount, ProcessSettings, ResourceLimit};
+pub use container::{
+    ContainerSettings, HOST_GATEWAY, MemoryMount, NO_FILE_MOUNTS, ProcessSettings, ResourceLimit,
+};
 pub use files::{
     Entry, EntryKind, HostFiles, ImageInfo, OpenedChannel, PULLED_PREFIX, SnapshotSize,
 };
@@ -301,6 +303,12 @@ impl Launch {
     /// Set if the run is a step of an image build.
     pub fn build_step(&self) -> Option<&BuildSettings> {
         self.container()?.build.as_ref()
+    }
+
+    /// Whether a volume holds a single file.
+    pub fn has_file_mounts(&self) -> bool {
+        self.container()
+            .is_some_and(|it| !it.file_mounts.is_empty())
     }
 
     /// See [`ProcessSettings::docker_defaults`].
@@ -585,6 +593,11 @@ pub trait Runtime: Send + Sync + 'static {
     /// Whether workloads work as [`Launch::is_instance`] describes. A supervisor adopted from an older
     /// release runs them as tasks: it overwrites their logs and does not keep their files durable.
     fn supports_workloads(&self) -> bool {
+        true
+    }
+
+    /// Whether a volume can hold a single file. An older supervisor would mount it as a directory.
+    fn supports_file_mounts(&self) -> bool {
         true
     }
 

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 
 use prism_detect::{BuildRecipe, DetectError, DetectOptions, SourceFiles};
-use prism_spec::{AppRelease, AppSettings, SpecError, is_beneath};
-use prism_types::{Bytes, Name};
+use prism_dockerfile::{BuildPlan, PlanOptions};
+use prism_spec::{AppRelease, AppSettings, BuildSpec, SpecError, is_beneath};
+use prism_types::{Bytes, Digest, Name};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
@@ -145,6 +146,22 @@ impl BuildSettings {
         })
     }
 
+    /// The directory into which a Dockerfile copies the code. `target` is the stage to build.
+    pub fn code_directory(&self, dockerfile: &str, target: Option<&str>) -> Option<String> {
+        let options = PlanOptions {
+            target: target.map(str::to_owned),
+            args: self.args.clone(),
+            secrets: self
+                .secrets
+                .iter()
+                .map(|it| BuildSpec::secret_mount(it).0)
+                .collect(),
+            ..PlanOptions::default()
+        };
+        let plan = BuildPlan::new(dockerfile, &options).ok()?;
+        plan.code_directory().map(str::to_owned)
+    }
+
     /// Reads the Procfile, and generates a Dockerfile unless the source's own is used.
     ///
     /// # Errors
@@ -177,6 +194,16 @@ fn shell_command(command: &Value) -> Option<&str> {
     command
         .as_str()
         .or(command[2].as_str().filter(|_| command[1] == "-c"))
+}
+
+/// Identifies a source by the digest of its build context, and by its own Dockerfile, which the context may lack.
+pub fn source_digest(context: &str, dockerfile: Option<&str>) -> String {
+    Digest::of(
+        [context, dockerfile.unwrap_or_default()]
+            .concat()
+            .as_bytes(),
+    )
+    .to_string()
 }
 
 /// Describes a built image. `exposed` has its ports, such as `80/tcp`.

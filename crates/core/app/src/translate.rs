@@ -47,6 +47,8 @@ pub struct AppDefinition<'a> {
     pub origin: &'a str,
     /// Whether the default port is published only on loopback.
     pub is_private: bool,
+    /// The process that the main workload runs now. Without a web process, that worker stays the main one.
+    pub main_process: Option<&'a str>,
 }
 
 impl AppDefinition<'_> {
@@ -68,7 +70,11 @@ impl AppDefinition<'_> {
         let has_web = !self.release.workers_only
             || exposure::is_requested(self.settings)
             || !self.settings.get("command").is_null();
-        let first_worker = (!has_web).then(|| workers.pop_first()).flatten();
+        let mut main_worker = || {
+            let current = self.main_process.and_then(|it| workers.remove_entry(it));
+            current.or_else(|| workers.pop_first())
+        };
+        let first_worker = (!has_web).then(&mut main_worker).flatten();
         let (role, mut main) = match first_worker {
             Some((role, own)) => (role, overlay(&shared, [process::without_web_fields(), own])),
             None => ("web".to_owned(), self.web_fields(&shared)?),
@@ -103,6 +109,34 @@ impl AppDefinition<'_> {
             ));
         }
         Ok(all)
+    }
+
+    /// Workloads that stand for the settings that take effect only at a later deploy, by the prefix of their fields.
+    /// That deploy has its own caller, so whoever stores such a setting needs the rights for it.
+    ///
+    /// # Errors
+    /// Names the first invalid field of those settings.
+    pub fn deferred_workloads(&self) -> Result<Vec<(String, WorkloadSpec)>, SpecError> {
+        let network = BuildSettings::read(self.settings)?.network;
+        let build =
+            (!network.is_empty()).then(|| ("build.".to_owned(), json!({"network": network})));
+        let processes = self.settings.get("processes").as_object();
+        let tables = processes.into_iter().flatten().filter(|(name, it)| {
+            it.is_object() && it["command"].is_null() && !self.release.processes.contains_key(*name)
+        });
+        let tables = tables.map(|(name, it)| (format!("processes.{name}."), it.clone()));
+        let base = AppSettings::of(json!({"image": self.release.image, "command": "true"}));
+        let parse = |(prefix, fields): (String, Value)| {
+            let fields = overlay(&base, [AppSettings::of(fields)]);
+            let spec = self.parse(
+                self.name.clone(),
+                fields,
+                AppSettings::MEMORY_LIMIT,
+                &prefix,
+            )?;
+            Ok((prefix, spec))
+        };
+        build.into_iter().chain(tables).map(parse).collect()
     }
 
     fn member_name(&self, role: &str) -> Result<Name, SpecError> {
@@ -193,7 +227,7 @@ impl AppDefinition<'_> {
         }
         let mounts = entries(stated.get("volumes"))
             .into_iter()
-            .map(|it| volumes::expand(self.name, it));
+            .map(|it| volumes::expand(self.name, it, self.release.code_directory.as_deref()));
         let mounts = mounts.collect::<Result<Vec<_>, _>>()?;
         derived["volumes"] = json!((!mounts.is_empty()).then_some(mounts));
         let layers = [AppSettings::of(defaults), stated, AppSettings::of(derived)];

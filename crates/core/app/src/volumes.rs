@@ -1,5 +1,7 @@
 //! Turns the paths in `volumes` into managed volumes.
 
+use std::path::Path;
+
 use prism_spec::{NamedVolume, SpecError, VolumePath, WorkloadSpec};
 use prism_types::{Bytes, Name};
 use serde_json::{Value, json};
@@ -19,13 +21,10 @@ pub(crate) fn managed(app: &Name, purpose: &str, at: &str) -> Value {
     json!({"name": volume_name(app, purpose), "at": at, "size": UNLIMITED, "keep": true})
 }
 
-/// Expands `PATH` and `{at: PATH}`. Other entries have their meaning in a workload file.
-pub(crate) fn expand(app: &Name, entry: Value) -> Result<Value, SpecError> {
+/// Expands `PATH` and `{at: PATH}`, which must not cover the directory `code`. Other entries have their meaning in a workload file.
+pub(crate) fn expand(app: &Name, entry: Value, code: Option<&str>) -> Result<Value, SpecError> {
     let is_managed = entry["name"].is_null() && entry["path"].is_null();
-    let stated = entry["at"].as_str().map(|at| VolumePath {
-        at: at.to_owned(),
-        file: false,
-    });
+    let stated = entry["at"].as_str().map(VolumePath::parse);
     let short = entry
         .as_str()
         .map(VolumePath::parse)
@@ -40,11 +39,18 @@ pub(crate) fn expand(app: &Name, entry: Value) -> Result<Value, SpecError> {
     }
     let parts = Vec::from_iter(path.split('/').filter(|it| !matches!(*it, "" | ".")));
     let at = format!("/{}", parts.join("/"));
+    if let Some(code) = code.filter(|code| Path::new(code).starts_with(&at)) {
+        let message = format!(
+            "a volume at {at} would hide the code of every later deploy; name a file or a directory inside it, such as {code}/data"
+        );
+        return Err(invalid("volumes", message));
+    }
     let mut volume = managed(app, &at, &at);
     if file {
         volume["file"] = true.into();
     }
-    for (key, value) in entry.as_object().into_iter().flatten() {
+    let fields = entry.as_object().into_iter().flatten();
+    for (key, value) in fields.filter(|(key, _)| *key != "at") {
         volume[key] = value.clone();
     }
     Ok(volume)
@@ -58,4 +64,9 @@ pub(crate) fn lift_limits(spec: &mut WorkloadSpec) {
     for volume in volumes.iter_mut().filter(is_unlimited) {
         volume.size = Some(Bytes(0));
     }
+}
+
+/// The mount path of an entry in any of its forms.
+pub(crate) fn mount_path(entry: &Value) -> Option<String> {
+    Some(VolumePath::parse(entry.as_str().or(entry["at"].as_str())?).at)
 }

@@ -53,3 +53,17 @@ fn labels_become_settings() {
         Some("migrate")
     );
 }
+
+#[test]
+fn an_edit_of_an_expanded_field_replaces_its_short_form() {
+    let check = |period| AppSettings::of(json!({"health": {"http": "/", "start_period": period}}));
+    let mut settings = AppSettings::of(json!({"health": "/"}));
+    settings.apply_difference(&check("30s"), &check("1m"));
+    assert_eq!(settings, check("1m"));
+}
+
+#[test]
+fn a_users_secret_survives_whatever_its_name() {
+    let spec = released(json!({"secrets": ["app.shop.key", "app.shop.redis.url"]}));
+    assert_eq!(adopt(&spec)["secrets"].as_array().unwrap().len(), 2);
+}

@@ -60,3 +60,32 @@ fn an_add_on_keeps_the_image_that_it_started_with() {
         stored
     );
 }
+
+/// The settings after a deploy with the file `first`, the patch of some flags, and a deploy with the file `second`.
+fn after_two_deploys(first: &str, flags: Value, second: &str) -> Value {
+    let [first, second] = [first, second].map(|it| {
+        prism_spec::AppFile::parse("prism.yaml", it.as_bytes())
+            .unwrap()
+            .settings
+    });
+    let none = AppSettings::default();
+    let settings = prism_app::edited(&none, None, Some(&first), &AppSettings::of(flags));
+    prism_app::edited(&settings, Some(&first), Some(&second), &none).to_value()
+}
+
+#[test]
+fn a_volume_from_a_flag_outlasts_those_of_the_file() {
+    let flags = json!({"volumes": ["/data", "/app/app.db"]});
+    let settings = after_two_deploys("volumes: [/data]", flags, "volumes: [/uploads]");
+    assert_eq!(settings["volumes"], json!(["/uploads", "/app/app.db"]));
+}
+
+#[test]
+fn a_server_is_present_exactly_while_the_file_names_it() {
+    let settings = after_two_deploys(
+        "with: {redis: {grace: 1s}}",
+        json!({}),
+        "with:\n  postgres:\n",
+    );
+    assert_eq!(settings["with"], json!({"postgres": "postgres:17"}));
+}

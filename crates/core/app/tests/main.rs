@@ -31,6 +31,7 @@ fn translate(
         release,
         origin: "here",
         is_private: true,
+        main_process: None,
     };
     definition.workloads()
 }

@@ -200,3 +200,30 @@ fn forwarded_headers_are_trusted_only_where_every_request_passes_a_route() {
     assert!(trusted(json!({"routes": ["a.example"], "publish": ["80:PORT"]})).is_null());
     assert!(trusted(json!({})).is_null());
 }
+
+#[test]
+fn a_file_volume_stays_one_when_it_gets_a_size() {
+    let volume =
+        &web(&json!({"volumes": [{"at": "/app/db.sqlite3", "size": "1Gi"}]}))["volumes"][0];
+    assert_eq!(volume["file"], true);
+}
+
+#[test]
+fn a_volume_cannot_hide_the_code() {
+    let dockerfile = "FROM a AS base\nWORKDIR /srv/app\nCOPY . .\nFROM base";
+    let release = AppRelease {
+        code_directory: prism_app::BuildSettings::default().code_directory(dockerfile, None),
+        ..release()
+    };
+    for (path, is_allowed) in [
+        ("/srv", false),
+        ("/srv/app/", false),
+        ("/srv/app/data", true),
+    ] {
+        assert_eq!(
+            translate(&json!({"volumes": [path]}), &release).is_ok(),
+            is_allowed,
+            "{path}"
+        );
+    }
+}

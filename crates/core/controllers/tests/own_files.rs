@@ -104,7 +104,7 @@ fn a_refusal_suggests_the_directory_or_else_the_file() {
 
 #[test]
 fn a_suggested_path_is_read_back_as_it_was_meant() {
-    for at in ["/data", "/data.db", "/root/.local"] {
+    for at in ["/data", "/data.db", "/srv/.local"] {
         for file in [false, true] {
             let at = at.to_owned();
             let path = VolumePath { at, file };

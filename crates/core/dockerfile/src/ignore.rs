@@ -49,6 +49,12 @@ impl IgnoreRules {
         })
     }
 
+    /// The patterns of the exceptions, such as `.env` for `!./.env`.
+    pub fn exceptions(&self) -> impl Iterator<Item = &str> {
+        let exceptions = self.0.iter().filter(|rule| rule.is_exception);
+        exceptions.map(|rule| rule.text.as_str())
+    }
+
     fn excluding_rule(&self, path: &str) -> Option<usize> {
         if matches!(path, "" | ".") {
             return None;

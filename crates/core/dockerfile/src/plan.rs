@@ -1,11 +1,13 @@
 //! A validated Dockerfile, evaluated one stage at a time.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 
 use crate::error::{Result, invalid, unsupported};
 use crate::graph::StageGraph;
 use crate::options::is_proxy_arg;
 use crate::stage::{StageEvaluator, set_label};
+use crate::step::StepAction;
 use crate::syntax::{self, InstructionKind, ParsedInstruction};
 use crate::variables::{VariableScope, check_cost};
 use crate::{BaseImage, BuildStep, FileSource, ImageConfig, PlanOptions};
@@ -45,6 +47,7 @@ pub struct BuildPlan {
     ports: Vec<u16>,
     unused_args: Vec<String>,
     needs_format_5: bool,
+    code_directory: Option<String>,
     /// The variables at the end of each evaluated stage, which its children inherit.
     scopes: BTreeMap<usize, VariableScope>,
 }
@@ -83,6 +86,7 @@ impl BuildPlan {
             ports: Vec::new(),
             unused_args,
             needs_format_5: false,
+            code_directory: None,
             scopes: BTreeMap::new(),
         };
         plan.preview()?;
@@ -92,6 +96,7 @@ impl BuildPlan {
     /// Evaluates all stages on empty base images, to find errors before anything runs.
     fn preview(&mut self) -> Result<()> {
         let mut configs: BTreeMap<usize, ImageConfig> = BTreeMap::new();
+        let mut filled: BTreeMap<usize, String> = BTreeMap::new();
         for (position, stage) in self.stages.clone().into_iter().enumerate() {
             let base = match stage.base {
                 BaseImage::Stage(parent) => configs.get(&parent),
@@ -100,6 +105,13 @@ impl BuildPlan {
             let evaluated = self.evaluate_on(stage.index, base)?;
             self.stages[position].steps = evaluated.steps.len();
             self.needs_format_5 |= evaluated.steps.iter().any(|it| it.action.needs_format_5());
+            let workdir = &evaluated.config.workdir;
+            let fills_workdir = |step: &BuildStep| matches!(&step.action, StepAction::Copy(copy) if Path::new(&copy.destination).starts_with(workdir));
+            let inherited = matches!(stage.base, BaseImage::Stage(parent) if filled.get(&parent) == Some(workdir));
+            let is_filled =
+                workdir.len() > 1 && (inherited || evaluated.steps.iter().any(fills_workdir));
+            self.code_directory = is_filled.then(|| workdir.clone());
+            filled.extend(self.code_directory.clone().map(|it| (stage.index, it)));
             self.ports = evaluated.config.tcp_ports();
             configs.insert(stage.index, evaluated.config);
         }
@@ -125,6 +137,11 @@ impl BuildPlan {
     /// The target's TCP ports, without those of its base image.
     pub fn exposed_ports(&self) -> Vec<u16> {
         self.ports.clone()
+    }
+
+    /// The target's `WORKDIR`, if the Dockerfile copies files into it.
+    pub fn code_directory(&self) -> Option<&str> {
+        self.code_directory.as_deref()
     }
 
     /// Whether an expected step [needs data format 5](crate::StepAction::needs_format_5).

@@ -80,7 +80,7 @@ struct ClientShared {
     freezes: Mutex<HashMap<RunId, usize>>,
     closed: AtomicBool,
     supports_builds: AtomicBool,
-    supports_cache_seeds: AtomicBool,
+    supports_format_5: AtomicBool,
     /// Set when the reader thread has exited.
     reader_exited: Mutex<bool>,
     /// This process's initial CPU affinity.
@@ -161,7 +161,7 @@ struct EstablishedSocket {
     incarnation: u64,
     runs_lost: bool,
     supports_builds: bool,
-    supports_cache_seeds: bool,
+    supports_format_5: bool,
 }
 
 fn connect(
@@ -236,7 +236,7 @@ fn handshake(mut socket: UnixStream) -> io::Result<Result<EstablishedSocket, Str
         life: incarnation,
         lost: runs_lost,
         builds: supports_builds,
-        cache_seeds: supports_cache_seeds,
+        format_5: supports_format_5,
     } = version.read_reply(&mut socket)?
     else {
         return Err(io::Error::other("the supervisor did not send a handshake"));
@@ -248,7 +248,7 @@ fn handshake(mut socket: UnixStream) -> io::Result<Result<EstablishedSocket, Str
         incarnation,
         runs_lost,
         supports_builds,
-        supports_cache_seeds,
+        supports_format_5,
     }))
 }
 
@@ -292,7 +292,7 @@ impl ProcessRuntime {
             freezes: Mutex::default(),
             closed: AtomicBool::new(false),
             supports_builds: AtomicBool::new(false),
-            supports_cache_seeds: AtomicBool::new(false),
+            supports_format_5: AtomicBool::new(false),
             reader_exited: Mutex::new(false),
             cpus: processors::current_affinity(),
             affinity_restricted: AtomicBool::new(false),
@@ -322,9 +322,12 @@ impl ProcessRuntime {
             return Some(ServiceLink::UNSUPPORTED);
         }
         if launch.build_step().is_some_and(|it| it.has_seeded_cache())
-            && !self.shared.supports_cache_seeds.load(Ordering::Acquire)
+            && !self.shared.supports_format_5.load(Ordering::Acquire)
         {
             return Some(NO_CACHE_SEEDS);
+        }
+        if launch.has_file_mounts() && !self.supports_file_mounts() {
+            return Some(prism_runtime::NO_FILE_MOUNTS);
         }
         let needs_builds =
             launch.build_step().is_some() || matches!(launch.image, Image::OverHost(_));
@@ -427,8 +430,8 @@ impl ClientShared {
         let reader = connected.socket.try_clone().map_err(unavailable)?;
         self.supports_builds
             .store(connected.supports_builds, Ordering::Release);
-        self.supports_cache_seeds
-            .store(connected.supports_cache_seeds, Ordering::Release);
+        self.supports_format_5
+            .store(connected.supports_format_5, Ordering::Release);
         *self.writer() = Some((writer, connected.version));
         Ok((reader, connected.version))
     }
@@ -613,6 +616,10 @@ impl Runtime for ProcessRuntime {
     fn hold(&self, id: &RunId, held: bool) -> Result<(), RuntimeError> {
         self.query_frozen(SupervisorQuery::Hold(id.clone(), held))
             .map(drop)
+    }
+
+    fn supports_file_mounts(&self) -> bool {
+        self.shared.supports_format_5.load(Ordering::Acquire)
     }
 
     fn supports_pausing(&self) -> bool {

@@ -105,9 +105,9 @@ pub enum Reply {
         /// Whether it can run build steps and images on a host base.
         #[serde(default, with = "prism_types::named::only")]
         builds: bool,
-        /// Whether it can fill a build's cache mount from layers.
+        /// Whether it can fill a build's cache mount from layers, and mount a volume for one file.
         #[serde(default, with = "prism_types::named::only")]
-        cache_seeds: bool,
+        format_5: bool,
     },
     /// The response to the [`Request::Ask`] with the same `number`.
     Answer {

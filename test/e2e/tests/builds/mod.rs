@@ -97,6 +97,11 @@ fn settings_change_without_a_build_and_outlast_a_rollback() {
 }
 
 #[test]
+fn the_databases_of_release_commands_and_workers_get_volumes() {
+    run(AS_ROOT, "process-data");
+}
+
+#[test]
 #[needs(root, postgres, redis)]
 fn added_servers_keep_their_data_and_passwords() {
     run(AS_ROOT, "addons");

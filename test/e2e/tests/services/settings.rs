@@ -21,7 +21,7 @@ fn a_blocked_host_is_named_with_the_field_that_allows_it() {
         r#"start_server
 note='to api.example.test was blocked; to allow it, add api.example.test to `network`'
 lookup='./http-request api.example.test'
-fails "$note" workload crashing "command: '$lookup'"
+fails "$note" workload crashing "command: '$lookup', health: {tcp: 8080}"
 startup=$lookup web v1 "network: [other.example.test]" 2> warnings
 says "$note" cat warnings
 wl logs web > /dev/null 2> notes; says "$note" cat notes

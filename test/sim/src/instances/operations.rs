@@ -165,7 +165,11 @@ impl Worker {
         };
         let declared = record.spec.service.ports.iter().map(|port| port.port);
         let (open, closed) = declared.partition(|_| self.instances.host.is_healthy(id));
-        let scan = PortScan::Found(PortStatus { open, closed });
+        let scan = PortScan::Found(PortStatus {
+            open,
+            closed,
+            ..PortStatus::default()
+        });
         self.step_instances(sim, Input::PortsScanned { id, token, scan });
     }
 

@@ -62,8 +62,10 @@ impl AppSettings {
             patch["publish"] = json!([]);
         }
         settings.apply(&Self::of(patch));
-        let prefix = Self::secret_prefix(&spec.name);
-        settings.drop_entries("secrets", "name", &|name| name.starts_with(&prefix));
+        settings.drop_entries("secrets", "name", &|secret| {
+            let addon = Self::addon_of_secret(&spec.name, secret);
+            addon.is_some_and(|addon| own.contains(&format!("{}-{addon}", spec.name)))
+        });
         settings.drop_entries("depends_on", "workload", &|name| own.contains(name));
         if let Some(port) = port_of(spec) {
             settings.follow_port(port);

@@ -47,6 +47,15 @@ impl AppFile {
             for key in ["app", "workload", "name", "namespace"] {
                 settings.0.shift_remove(key);
             }
+            if let Some(with) = top.get("with").filter(Cursor::is_table) {
+                // An entry without fields still asks for its server.
+                for entry in with.entries("a table")? {
+                    let stated = &mut settings.0["with"][&*entry.key];
+                    if stated.is_null() || *stated == json!({}) {
+                        *stated = true.into();
+                    }
+                }
+            }
             expand_short_forms(&mut settings);
             Ok(Self {
                 name,

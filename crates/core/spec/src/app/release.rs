@@ -12,6 +12,10 @@ pub struct AppRelease {
     pub image: String,
     /// The source's Git commit, followed by `-dirty` if files differed from it.
     pub commit: Option<String>,
+    /// A digest of the source's files. Unlike the image, it stays the same when build arguments change.
+    pub source: Option<String>,
+    /// The directory of the image that holds the code, if the Dockerfile shows it.
+    pub code_directory: Option<String>,
     /// The image's web port.
     pub port: Option<u16>,
     /// Whether the source has only processes that serve no port.

@@ -54,6 +54,14 @@ impl AppSettings {
         format!("app.{app}.")
     }
 
+    /// The add-on whose URL a secret of this name holds.
+    pub fn addon_of_secret<'a>(app: &Name, secret: &'a str) -> Option<&'a str> {
+        let addon = secret
+            .strip_prefix(&Self::secret_prefix(app))?
+            .strip_suffix(".url");
+        addon.filter(|it| matches!(*it, "postgres" | "redis"))
+    }
+
     /// The settings as a JSON object.
     pub fn to_value(&self) -> Value {
         Value::Object(self.0.clone())
@@ -73,6 +81,18 @@ impl AppSettings {
     #[must_use]
     pub fn patch_to(&self, new: &Self) -> Self {
         Self(difference(&self.0, &new.0))
+    }
+
+    /// Applies the difference between two expanded forms of these settings. A field that is stored in
+    /// a short form, such as `health: /`, has no parts to edit, so it is replaced whole.
+    pub fn apply_difference(&mut self, from: &Self, to: &Self) {
+        let mut patch = from.patch_to(to);
+        for (field, change) in &mut patch.0 {
+            if change.is_object() && self.0.get(field).is_some_and(|it| !it.is_object()) {
+                change.clone_from(to.get(field));
+            }
+        }
+        self.apply(&patch);
     }
 
     /// Applies a new version of the app's file. Every field of the file takes effect, and those that

@@ -3,6 +3,8 @@
 use std::fmt;
 use std::path::Path;
 
+use prism_types::OwnDatabase;
+
 use super::{InstanceSpec, KindSpec};
 use crate::NamedVolume;
 use crate::paths::is_within;
@@ -34,6 +36,16 @@ impl VolumePath {
         };
         let at = at.to_owned();
         Self { at, file }
+    }
+
+    /// The volume that would keep a database. One on a directory with code would hide the code of every later image.
+    pub fn for_database(database: &OwnDatabase, spec: &InstanceSpec) -> Option<Self> {
+        let file = (database.kind.works_through_link()).then(|| database.path.clone());
+        let forms = [(database.directory.clone(), false), (file, true)];
+        let mut paths = forms
+            .into_iter()
+            .filter_map(|(at, file)| Some(Self { at: at?, file }));
+        paths.find(|path| path.is_free_in(spec))
     }
 
     /// Whether a workload could mount a volume here in addition to the mounts of `spec`.

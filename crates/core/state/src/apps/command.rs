@@ -14,6 +14,8 @@ use crate::{AppRecord, ExpectedVersion, Reply, State, Subject};
 pub enum AppCommand {
     /// Stores an app's record and applies all of its workloads, or changes nothing.
     Apply(Box<AppRequest>),
+    /// Creates the processes that an app's code needs after a rollback, and changes no other workload.
+    AddProcesses(Box<AppRequest>),
     /// Records why a push was not deployed.
     RecordError {
         /// The app's namespace.
@@ -25,7 +27,7 @@ pub enum AppCommand {
     },
 }
 
-/// The argument of [`AppCommand::Apply`].
+/// An app, and workloads to apply for it.
 #[derive(Clone, Debug)]
 pub struct AppRequest {
     /// The edited record. It must still have the stored `version` and `workloads`.
@@ -42,6 +44,7 @@ impl AreaCommand for AppCommand {
     fn decide(&self, d: &mut ChangeBuilder<'_>) -> Result<Reply, Rejection> {
         match self {
             Self::Apply(request) => decide::apply(d, request),
+            Self::AddProcesses(request) => decide::add_processes(d, request),
             Self::RecordError {
                 namespace,
                 name,
@@ -52,7 +55,9 @@ impl AreaCommand for AppCommand {
 
     fn audit_subject(&self, _: &State) -> AuditSubject {
         match self {
-            Self::Apply(request) => namespace_subject(&request.record.namespace),
+            Self::Apply(request) | Self::AddProcesses(request) => {
+                namespace_subject(&request.record.namespace)
+            }
             Self::RecordError { .. } => (Subject::Cluster, None),
         }
     }

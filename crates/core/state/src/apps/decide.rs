@@ -17,24 +17,23 @@ pub(super) fn apply(d: &mut ChangeBuilder<'_>, request: &AppRequest) -> Result<R
     let (state, mut new) = (d.state, request.record.clone());
     let old = state.app(&new.namespace, &new.name);
     admit(state, request, old)?;
-    let mut members = BTreeMap::new();
-    for (position, (role, spec)) in (0..).zip(&request.workloads) {
-        let id = own_workload(state, &new, role, spec)?;
-        let id = id.unwrap_or_else(|| WorkloadId(derived_id(request.seed, position)));
-        members.insert(role.clone(), id);
-    }
-    for workload in state.app_workloads(&new) {
-        if !members.values().any(|id| *id == workload.id) {
+    let members = member_ids(state, request)?;
+    let mut dropped = state.app_workloads(&new);
+    dropped.retain(|it| !members.values().any(|id| *id == it.id));
+    let rollout = request.workloads.iter().find(|it| it.1.name == new.name);
+    let awaits_rollout = rollout.is_some_and(|(_, spec)| will_roll_out(state, spec));
+    if !awaits_rollout {
+        for workload in dropped.drain(..) {
             workloads::delete_alone(d, workload, false)?;
         }
     }
-    for (role, spec) in &request.workloads {
-        workloads::apply_process(d, members[role], spec)?;
-    }
-    workloads::settle_relations(d)?;
-    let ids = WorkloadOverlay::of(d).changed.into_keys();
-    let changed = Vec::from_iter(ids);
-    (new.workloads, new.last_error) = (members, None);
+    let changed = apply_members(d, request, &members)?;
+    let main = WorkloadOverlay::of(d)
+        .named(&new.namespace, &new.name)
+        .map(|it| it.revision);
+    new.retired_until = main.filter(|_| !dropped.is_empty());
+    new.retired = dropped.iter().map(|it| it.id).collect();
+    new.workloads = members;
     drop_unused_releases(state, &mut new);
     if new.git.is_none() {
         remove_git_secrets(d, old)?;
@@ -46,6 +45,54 @@ pub(super) fn apply(d: &mut ChangeBuilder<'_>, request: &AppRequest) -> Result<R
         store(d, new);
     }
     Ok(Reply::AppApplied { changed })
+}
+
+pub(super) fn add_processes(
+    d: &mut ChangeBuilder<'_>,
+    request: &AppRequest,
+) -> Result<Reply, Rejection> {
+    let (state, mut new) = (d.state, request.record.clone());
+    admit(state, request, state.app(&new.namespace, &new.name))?;
+    let members = member_ids(state, request)?;
+    let changed = apply_members(d, request, &members)?;
+    new.workloads.extend(members);
+    store(d, new);
+    Ok(Reply::AppApplied { changed })
+}
+
+fn member_ids(
+    state: &State,
+    request: &AppRequest,
+) -> Result<BTreeMap<String, WorkloadId>, Rejection> {
+    let mut members = BTreeMap::new();
+    for (position, (role, spec)) in (0..).zip(&request.workloads) {
+        let id = own_workload(state, &request.record, role, spec)?;
+        let id = id.unwrap_or_else(|| WorkloadId(derived_id(request.seed, position)));
+        members.insert(role.clone(), id);
+    }
+    Ok(members)
+}
+
+/// Returns the workloads that the decision has changed.
+fn apply_members(
+    d: &mut ChangeBuilder<'_>,
+    request: &AppRequest,
+    members: &BTreeMap<String, WorkloadId>,
+) -> Result<Vec<WorkloadId>, Rejection> {
+    for (role, spec) in &request.workloads {
+        workloads::apply_process(d, members[role], spec)?;
+    }
+    workloads::settle_relations(d)?;
+    Ok(WorkloadOverlay::of(d).changed.into_keys().collect())
+}
+
+/// Whether the main workload has a rollout ahead of it, which may fail and return to the stable revision.
+fn will_roll_out(state: &State, spec: &WorkloadSpec) -> bool {
+    let main = state.workload_named(&spec.instance.namespace, &spec.name);
+    main.filter(|it| !it.stopped).is_some_and(|main| {
+        let target = state.matching_revision(main, spec);
+        main.rollout.is_active() || target.is_none_or(|it| it.number != main.revision)
+    })
 }
 
 fn admit(state: &State, request: &AppRequest, old: Option<&AppRecord>) -> Result<(), Rejection> {
@@ -73,7 +120,7 @@ fn own_workload(
     spec: &WorkloadSpec,
 ) -> Result<Option<WorkloadId>, Rejection> {
     match state.workload_named(&app.namespace, &spec.name) {
-        Some(other) if !other.deleting && !app.workloads.values().any(|id| *id == other.id) => {
+        Some(other) if !other.deleting && !app.members().any(|id| id == other.id) => {
             let message = format!(
                 "`{role}` needs the workload name {}, which is taken; remove that workload, or pass --without {role}",
                 spec.name

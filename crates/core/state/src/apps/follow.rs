@@ -4,15 +4,15 @@
 use std::collections::BTreeSet;
 
 use prism_spec::{APP_ORIGIN_LABEL, AppSettings, WorkloadSpec};
-use prism_types::Rejection;
+use prism_types::{Reason, Rejection};
 use serde_json::json;
 
 use super::decide::{remove_git_secrets, store};
 use crate::decide::draft::ChangeBuilder;
 use crate::workloads::decide as workloads;
-use crate::{AppChange, AppRecord, RevisionRecord, State, WorkloadChange, WorkloadRecord};
+use crate::{AppChange, AppRecord, State, WorkloadRecord};
 
-fn app_led_by<'a>(state: &'a State, workload: &WorkloadRecord) -> Option<&'a AppRecord> {
+pub(super) fn app_led_by<'a>(state: &'a State, workload: &WorkloadRecord) -> Option<&'a AppRecord> {
     state
         .app_of(workload)
         .filter(|app| app.name == workload.name)
@@ -25,11 +25,18 @@ pub(crate) fn applied(
     spec: &WorkloadSpec,
 ) -> Result<(), Rejection> {
     let state = d.state;
-    let (Some(app), Some(before)) = (app_led_by(state, old), state.target_spec(old)) else {
+    let (Some(app), Some(before)) = (state.app_of(old), state.target_spec(old)) else {
         return Ok(());
     };
     if old.has_applied(spec) {
         return Ok(());
+    }
+    if app.name != old.name {
+        let message = format!(
+            "workload {} belongs to app {}, whose next change would undo this; set its fields under `processes` or `with` in prism.yaml",
+            old.name, app.name
+        );
+        return Err(Rejection::new(Reason::Conflict, message));
     }
     if !spec.instance.labels.contains_key(APP_ORIGIN_LABEL) {
         return remove(d, app);
@@ -42,7 +49,7 @@ pub(crate) fn applied(
     );
     let [from, to] = [&before, spec].map(|it| AppSettings::of_workload(it, &own));
     let mut new = app.clone();
-    new.settings.apply(&from.patch_to(&to));
+    new.settings.apply_difference(&from, &to);
     if let Some(replicas) = spec.replicas {
         set_replicas(&mut new, old, replicas);
     }
@@ -66,9 +73,11 @@ pub(crate) fn scaled(d: &mut ChangeBuilder<'_>, workload: &WorkloadRecord, repli
 fn set_replicas(app: &mut AppRecord, workload: &WorkloadRecord, replicas: u32) {
     let roles = app.workloads.iter().filter(|(_, id)| **id == workload.id);
     for (role, _) in roles {
-        if app.settings.get("processes")[role]["replicas"].is_number() {
-            let patch = json!({"processes": {role: {"replicas": replicas}}});
-            app.settings.apply(&AppSettings::of(patch));
+        for table in ["processes", "with"] {
+            if app.settings.get(table)[role]["replicas"].is_number() {
+                let patch = json!({table: {role: {"replicas": replicas}}});
+                app.settings.apply(&AppSettings::of(patch));
+            }
         }
     }
     if workload.name == app.name && app.settings.get("replicas").is_number() {
@@ -77,65 +86,23 @@ fn set_replicas(app: &mut AppRecord, workload: &WorkloadRecord, replicas: u32) {
     }
 }
 
-/// Takes the app's other processes to the code that the main workload returns to.
-pub(crate) fn rolled_back(
-    d: &mut ChangeBuilder<'_>,
-    main: &WorkloadRecord,
-    target: &RevisionRecord,
-) -> Result<(), Rejection> {
+/// Removes the retired workloads, once the revision that does without them has completed its rollout.
+pub(crate) fn completed(d: &mut ChangeBuilder<'_>, main: &WorkloadRecord) -> Result<(), Rejection> {
     let state = d.state;
-    let (Some(app), Some(image)) = (app_led_by(state, main), target.spec.written_image()) else {
+    let Some(app) = app_led_by(state, main).filter(|it| it.retired_until == Some(main.revision))
+    else {
         return Ok(());
     };
-    let mut new = app.clone();
-    let left = state
-        .workload_spec(main.id)
-        .and_then(|it| it.written_image());
-    for release in &mut new.releases {
-        let is_left = Some(release.image.as_str()) == left;
-        release.rolled_back = release.image != image && (release.rolled_back || is_left);
+    let members = state.app_workloads(app).into_iter();
+    for workload in members.filter(|it| app.retired.contains(&it.id)) {
+        workloads::delete_alone(d, workload, false)?;
     }
-    for (process, revision) in state.rollback_companions(main, target) {
-        match revision {
-            Some(revision) => {
-                let change = WorkloadChange::Rollback {
-                    to: Some(revision.number),
-                };
-                workloads::change(d, process.id, None, &change)?;
-            }
-            None => {
-                workloads::delete_alone(d, process, false)?;
-                new.workloads.retain(|_, id| *id != process.id);
-            }
-        }
-    }
-    store(d, new);
+    d.push(AppChange::Put(Box::new(AppRecord {
+        retired: BTreeSet::new(),
+        retired_until: None,
+        ..app.clone()
+    })));
     Ok(())
-}
-
-impl State {
-    /// The other processes of an app whose main workload rolls back to `target`, each with the
-    /// revision that it returns to. A process that never ran that code has none, and is removed.
-    pub fn rollback_companions(
-        &self,
-        main: &WorkloadRecord,
-        target: &RevisionRecord,
-    ) -> Vec<(&WorkloadRecord, Option<&RevisionRecord>)> {
-        let runs_code = |it: &&WorkloadRecord| {
-            let spec = self.workload_spec(it.id);
-            it.id != main.id && spec.is_some_and(|spec| spec.labels.contains_key(APP_ORIGIN_LABEL))
-        };
-        let members = app_led_by(self, main).map(|app| self.app_workloads(app));
-        let matching = |process: &WorkloadRecord| {
-            let revisions = self.revisions_of(process.id);
-            let same_code =
-                revisions.filter(|it| it.spec.written_image() == target.spec.written_image());
-            // One decision creates the revisions of a deploy, so they have the same time.
-            same_code.max_by_key(|it| (it.created <= target.created, it.completed, it.number))
-        };
-        let processes = members.into_iter().flatten().filter(runs_code);
-        processes.map(|it| (it, matching(it))).collect()
-    }
 }
 
 /// Removes a deleted workload from its app, or the app if that was its main workload.
@@ -147,7 +114,7 @@ pub(crate) fn deleted(
         Some(app) if app.name == workload.name => remove(d, app)?,
         Some(app) => {
             let mut new = app.clone();
-            new.workloads.retain(|_, id| *id != workload.id);
+            new.forget(workload.id);
             store(d, new);
         }
         None => {}

@@ -6,3 +6,4 @@ pub(crate) mod command;
 pub(crate) mod decide;
 pub(crate) mod follow;
 pub(crate) mod record;
+pub(crate) mod rollback;

@@ -30,6 +30,12 @@ pub struct AppRecord {
     pub releases: Vec<AppRelease>,
     /// The workload of each process and add-on.
     pub workloads: BTreeMap<String, WorkloadId>,
+    /// Workloads that the settings no longer have, but that the main workload's stable revision may need.
+    #[serde(default)]
+    pub retired: BTreeSet<WorkloadId>,
+    /// The revision of the main workload whose completed rollout removes `retired`.
+    #[serde(default)]
+    pub retired_until: Option<u64>,
     /// Raised by each change. It is 0 until the record is stored.
     pub version: u64,
     /// The name of the token or certificate that made the last change.
@@ -53,6 +59,8 @@ impl AppRecord {
             private: true,
             releases: Vec::new(),
             workloads: BTreeMap::new(),
+            retired: BTreeSet::new(),
+            retired_until: None,
             version: 0,
             author: None,
             last_error: None,
@@ -70,6 +78,16 @@ impl AppRecord {
         self.releases.retain(|it| it.image != release.image);
         self.releases.push(release);
     }
+
+    /// The ids of the app's workloads, including the retired ones.
+    pub fn members(&self) -> impl Iterator<Item = WorkloadId> {
+        self.workloads.values().chain(&self.retired).copied()
+    }
+
+    pub(crate) fn forget(&mut self, workload: WorkloadId) {
+        self.workloads.retain(|_, id| *id != workload);
+        self.retired.remove(&workload);
+    }
 }
 
 impl State {
@@ -85,7 +103,7 @@ impl State {
 
     /// The stored app that a workload belongs to.
     pub fn app_of(&self, workload: &WorkloadRecord) -> Option<&AppRecord> {
-        let has_it = |app: &&AppRecord| app.workloads.values().any(|id| *id == workload.id);
+        let has_it = |app: &&AppRecord| app.members().any(|id| id == workload.id);
         let name = workload.name.as_str();
         let ends = name
             .match_indices('-')
@@ -133,7 +151,7 @@ impl State {
 
     /// The app's workloads that are not being deleted.
     pub fn app_workloads<'a>(&'a self, app: &AppRecord) -> Vec<&'a WorkloadRecord> {
-        let all = app.workloads.values().filter_map(|id| self.workload(*id));
+        let all = app.members().filter_map(|id| self.workload(id));
         all.filter(|it| !it.deleting).collect()
     }
 
@@ -149,6 +167,7 @@ impl State {
             image: own.image,
             port: own.port,
             commit: None,
+            source: None,
             rolled_back: false,
             ..app.releases.last().cloned().unwrap_or_default()
         })

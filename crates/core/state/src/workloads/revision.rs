@@ -164,12 +164,17 @@ impl State {
     }
 
     /// The default target of a rollback: the stable revision, or the completed one before it.
+    /// An app passes over code that a user has rolled back.
     pub fn previous_revision(&self, workload: &WorkloadRecord) -> Option<&RevisionRecord> {
         let stable = workload.stable_revision?;
         if stable != workload.revision {
             return self.revision(workload.id, stable);
         }
+        let was_left = |revision: &RevisionRecord| {
+            let release = self.app_of(workload).zip(revision.spec.written_image());
+            release.is_some_and(|(app, image)| app.release(image).is_some_and(|it| it.rolled_back))
+        };
         self.revisions_of(workload.id)
-            .rfind(|revision| revision.completed && revision.number < stable)
+            .rfind(|revision| revision.completed && revision.number < stable && !was_left(revision))
     }
 }

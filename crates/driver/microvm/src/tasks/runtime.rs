@@ -183,6 +183,10 @@ impl Runtime for TaskRuntime {
         self.0.inner.supports_workloads()
     }
 
+    fn supports_file_mounts(&self) -> bool {
+        self.0.inner.supports_file_mounts()
+    }
+
     fn group(&self) -> Option<PathBuf> {
         self.0.inner.group()
     }

@@ -96,7 +96,7 @@ impl Supervisor {
             life: self.incarnation,
             lost: self.runs_lost,
             builds: true,
-            cache_seeds: true,
+            format_5: true,
         };
         let active = self.runs.iter().flatten();
         let started = active

@@ -11,7 +11,7 @@ use prism_spec::{NamedVolume, WorkloadSpec};
 use prism_state::{
     DiscardedReplica, FileHandover, OwnFilesVerdict, State, SurveyedReplica, unmet_constraint,
 };
-use prism_types::{Name, NodeId, Reason, WorkloadId};
+use prism_types::{InstanceId, Name, NodeId, Reason, WorkloadId};
 
 use crate::api_data::volumes;
 use crate::app::App;
@@ -131,6 +131,11 @@ impl OwnFilesImpact {
         found.map(|it| it.node)
     }
 
+    /// The replicas whose files new volumes take over.
+    pub(crate) fn sources(&self) -> impl Iterator<Item = InstanceId> {
+        self.handovers.iter().map(|it| it.source)
+    }
+
     /// Creates the volumes that take over files, and reserves them for their replicas. Call this
     /// after the consent check, and before admission creates the other volumes.
     pub(crate) async fn reserve_volumes(&self, app: &App) -> ApiResult<()> {
@@ -146,13 +151,13 @@ impl OwnFilesImpact {
             }
             let failed = |why: &str| {
                 let message = format!(
-                    "volume {} cannot take over the files of instance {}: {why}; try again",
+                    "volume {} cannot take over the files of instance {}: {why}",
                     volume.name, handover.source
                 );
                 ApiError::new(Reason::Conflict, message)
             };
             let service = app.control.node(node);
-            let service = service.ok_or_else(|| failed("its node is not responding"))?;
+            let service = service.ok_or_else(|| failed("its node is not responding; try again"))?;
             let call = rpc::InheritFiles {
                 key,
                 source: handover.source,

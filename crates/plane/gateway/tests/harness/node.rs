@@ -330,7 +330,7 @@ impl NodeRpc for FakeNode {
             Data { call } => self.data.answer(call),
             Instance { call, .. } => ready_future(self.serve_instance(call)),
             ApplyBuildStep { .. } => ready_future(Ok(Some(prism_types::image_build::StepOutcome::NeedsRun(String::new(), Default::default())))),
-            FinishBuild { config, .. } => ready_future(Ok(Some(prism_types::image_build::BuildOutput { manifest: hex::encode(<sha2::Sha256 as sha2::Digest>::digest(format!("{config:?}"))), warnings: Vec::new() }))),
+            FinishBuild { config, .. } => ready_future(Ok(Some(prism_types::image_build::BuildOutput { manifest: prism_types::Digest::of(format!("{config:?}").as_bytes()).to_string(), warnings: Vec::new() }))),
             HoldImage { digest } => ready_future(Ok(Box::new(prism_types::BuiltImage { digest, ..Default::default() }))),
             _ => too_old(),
         })

@@ -96,7 +96,7 @@ async fn only_open_routes_work_without_a_token() {
         // A push needs the stack's secret instead.
         assert_eq!(
             status == 401,
-            !row.is_open() || ["StackPush", "AppPush"].contains(&&*row.name),
+            !row.is_open() || ["StackPush", "AppPush"].contains(&row.name),
             "{}",
             row.name
         );

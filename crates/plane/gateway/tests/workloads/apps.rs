@@ -114,7 +114,7 @@ async fn a_process_that_leaves_the_source_is_removed() {
     let applied = client
         .change_app(json!({"release": {"image": "web:2"}}))
         .await;
-    assert_eq!(applied["app"]["workloads"].as_array().unwrap().len(), 1);
+    assert_eq!(applied["workloads"].as_array().unwrap().len(), 1);
     client
         .server
         .wait_until(|c| async move { c.read(|s| s.workloads().count() == 1).await })
@@ -200,6 +200,116 @@ async fn viewers_do_not_see_the_settings() {
     assert!(!list.to_string().contains("hunter2"), "{list}");
 }
 
+#[tokio::test]
+async fn a_removed_process_runs_until_the_new_code_is_ready() {
+    let client = TestClient::admin().await;
+    client
+        .change_app(json!({"release": release("web:1")}))
+        .await;
+    let never_ready =
+        json!({"release": {"image": "web:2"}, "settings": {"depends_on": ["missing"]}});
+    client.put_app(never_ready).await.ok();
+    assert_eq!(client.json("workloads/web-worker").await["ready"], 1);
+}
+
+#[tokio::test]
+async fn a_rollback_restores_a_process_that_the_newer_code_removed() {
+    let client = TestClient::admin().await;
+    client
+        .change_app(json!({"release": release("web:1")}))
+        .await;
+    client
+        .change_app(json!({"release": {"image": "web:2"}}))
+        .await;
+    let is_removed =
+        |c: prism_control::Control| async move { c.read(|s| s.workloads().count() == 1).await };
+    client.server.wait_until(is_removed).await;
+    client.run_action("rollback", "").await;
+    assert_eq!(client.image_of("web-worker").await, "web:1");
+}
+
+#[tokio::test]
+async fn a_second_rollback_passes_over_the_code_that_was_rolled_back() {
+    let client = TestClient::rolled_back().await;
+    client
+        .change_app(json!({"settings": {"env": {"A": "typo"}}}))
+        .await;
+    client.run_action("rollback", "").await;
+    assert_eq!(client.image_of("web").await, "web:1");
+}
+
+#[tokio::test]
+async fn rolled_back_code_is_recognised_in_another_image() {
+    let client = TestClient::admin().await;
+    for (image, source) in [("web:1", "a"), ("web:2", "b")] {
+        client
+            .change_app(json!({"release": {"image": image, "source": source}}))
+            .await;
+    }
+    client.run_action("rollback", "").await;
+    let edit =
+        json!({"release": {"image": "web:3", "source": "b"}, "settings": {"env": {"VITE_A": "1"}}});
+    client.put_app(edit).await.error(409);
+}
+
+#[tokio::test]
+async fn a_removed_replica_count_returns_to_one() {
+    let client = TestClient::admin().await;
+    client
+        .change_app(json!({"release": release("web:1"), "settings": {"replicas": 2}}))
+        .await;
+    client
+        .change_app(json!({"settings": {"replicas": null}}))
+        .await;
+    assert_eq!(client.json("workloads/web").await["replicas"], 1);
+}
+
+#[tokio::test]
+async fn changes_that_would_have_no_effect_or_erase_another_are_refused() {
+    let client = TestClient::admin().await;
+    client
+        .change_app(json!({"release": release("web:1")}))
+        .await;
+    for (body, status) in [
+        (json!({"settings": {"processes": {"wroker": false}}}), 400),
+        (
+            json!({"settings": {"env": {"KEY": "a"}, "secrets": ["key"]}}),
+            400,
+        ),
+        (
+            json!({"settings": {"volumes": ["/data"]}, "version": 0}),
+            409,
+        ),
+    ] {
+        client.put_app(body).await.error(status);
+    }
+    let mut worker = client.json("workloads/web-worker").await["spec"].clone();
+    worker["env"]["A"] = json!("1");
+    let edit = Request::put("/api/v1/workloads/web-worker", worker.to_string());
+    client.send(edit).await.error(409);
+}
+
+#[tokio::test]
+async fn settings_for_a_later_deploy_need_their_rights_now() {
+    let mut client = TestClient::admin().await;
+    client
+        .change_app(json!({"release": release("web:1")}))
+        .await;
+    client.token = client.server.token_allowing(&["publish"]).await;
+    client
+        .change_app(json!({"settings": {"env": {"A": "1"}}}))
+        .await;
+    for settings in [
+        json!({"build": {"network": ["10.99.0.0/24"]}}),
+        json!({"processes": {"later": {"network": ["10.99.0.0/24"]}}}),
+    ] {
+        client
+            .put_app(json!({"settings": settings}))
+            .await
+            .error(403);
+    }
+}
+
 async fn push(client: &TestClient) -> Value {
     let hook = client.json("apps/web/webhook").await;
     assert_eq!(client.server.send(push_request(&hook)).await.status, 202);
@@ -215,13 +325,19 @@ async fn a_push_deploys_new_code_but_not_code_that_was_rolled_back() {
     commit_version(repository.path(), "1");
     let body = json!({"git": {"url": repository.path()}, "settings": {"env": {"A": "1"}}});
     let first = client.put_app(body).await.ok().json()["app"]["commit"].clone();
-    client.put_app(json!({"settings": {"env": {"A": "2"}}})).await.ok();
+    client
+        .put_app(json!({"settings": {"env": {"A": "2"}}}))
+        .await
+        .ok();
     commit_version(repository.path(), "2");
     let pushed = push(&client).await;
     assert_ne!(pushed["commit"], first, "{pushed}");
     assert_eq!(pushed["settings"]["env"]["A"], "2");
     // The fake node does not run built images, so no revision has completed.
-    client.send(post_web("rollback", r#"{"revision": 1}"#)).await.ok();
+    client
+        .send(post_web("rollback", r#"{"revision": 1}"#))
+        .await
+        .ok();
     let repeated = push(&client).await;
     assert_eq!(repeated["commit"], first);
     assert!(repeated["last_error"].is_string());

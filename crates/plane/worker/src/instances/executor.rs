@@ -2,6 +2,7 @@
 //! driver events to the `InstanceManager` state machine, and executes the effects that it returns.
 
 mod agents;
+mod hooks;
 mod pausing;
 mod reconcile;
 mod services;
@@ -237,7 +238,7 @@ impl InstanceExecutor {
                 {
                     self.step(blocked);
                 }
-                if !self.hold_agent_exit(id, &mut run) {
+                if !self.hold_agent_exit(id, &mut run) && !self.hold_release_exit(id, &run) {
                     self.step(Input::Observed { id, run });
                     self.has_due_stops = self.suspended.is_some();
                 }

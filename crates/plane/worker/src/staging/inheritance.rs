@@ -106,6 +106,10 @@ pub(crate) fn is_usable(shared: &WorkerShared, key: &str, source: InstanceId) ->
 
 /// Reserves a volume for the files of a replica.
 pub(crate) fn arrange(shared: &WorkerShared, key: &str, wanted: &Inheritance) -> io::Result<()> {
+    // The replica would otherwise stop for a replacement that cannot start.
+    if wanted.is_file && !shared.runtime.supports_file_mounts() {
+        return Err(io::Error::other(prism_runtime::NO_FILE_MOUNTS));
+    }
     let _reading = shared.readers.register(wanted.source);
     let _lock = shared.subpaths.volume_lock(key).blocking_lock_owned();
     undeleted(shared, wanted.source)?;

@@ -8,27 +8,13 @@ use std::path::{Path, PathBuf};
 
 use prism_detect::{DetectError, SourceFiles};
 use prism_dockerfile::{IgnoreRules, MAX_DOCKERFILE_BYTES, decode_text};
-use prism_spec::{FileAttributes, Manifest, limits};
+use prism_spec::{AppFile, FileAttributes, Manifest, limits};
 
 use crate::exit::Failure;
 use crate::project::{note, scan};
 use crate::spec_file::read_limited;
 
 const LISTED_MAX: usize = 5;
-const CREDENTIAL_NAMES: &[&str] = &[
-    ".aws",
-    ".envrc",
-    ".git-credentials",
-    ".gnupg",
-    ".kube",
-    ".netrc",
-    ".pgpass",
-    ".pypirc",
-    ".ssh",
-    "id_ecdsa",
-    "id_ed25519",
-    "id_rsa",
-];
 
 /// The files to leave out. Each level includes those before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,25 +54,14 @@ fn unreadable(root: &Path) -> impl Fn(io::Error) -> Failure {
 }
 
 fn holds_credentials(path: &Path) -> bool {
-    let has_token = |line: &str| {
-        ["_auth", "_password", "npmAuth"]
-            .iter()
-            .any(|key| line.contains(*key))
-            && !line.contains("${")
+    let read = || match path.is_file() {
+        true => read_text(path).ok(),
+        false => Some(String::new()),
     };
-    let name = path.file_name().unwrap_or_default().to_string_lossy();
-    if matches!(&*name, ".npmrc" | ".yarnrc.yml") {
-        return path.is_file() && !read_text(path).is_ok_and(|text| !text.lines().any(has_token));
-    }
-    CREDENTIAL_NAMES.contains(&&*name) || is_env_file(&name)
-}
-
-/// Matches `.env`, `.env.local`, `.env-prod` and `prod.env`, but not their examples.
-fn is_env_file(name: &str) -> bool {
-    let label = name
-        .strip_suffix(".env")
-        .or_else(|| name.strip_prefix(".env")?.strip_prefix(['.', '-', '_']));
-    label.is_some_and(|label| !["example", "sample", "template"].contains(&label))
+    prism_app::holds_credentials(
+        &path.file_name().unwrap_or_default().to_string_lossy(),
+        read,
+    )
 }
 
 impl ContextFiles {
@@ -108,22 +83,27 @@ impl ContextFiles {
         };
         let rules = IgnoreRules::parse(&text)
             .map_err(|e| Failure::invalid(format!("{}: {e}", file.display())))?;
-        let exceptions = text
-            .lines()
-            .filter_map(|line| line.trim().strip_prefix('!'));
         let mut context = Self {
             root,
             files: BTreeMap::new(),
             skipped: Vec::new(),
-            requested: exceptions
-                .map(|path| path.trim_start_matches("./").trim_matches('/').to_owned())
-                .collect(),
+            requested: rules.exceptions().map(str::to_owned).collect(),
         };
         context
             .walk(&rules, filter)
             .map_err(unreadable(directory))?;
         context.skipped.sort();
         Ok(context)
+    }
+
+    /// Leaves out an app's settings, which hold its variables and are no part of its code.
+    pub fn remove_app_file(&mut self) {
+        for name in AppFile::NAMES
+            .into_iter()
+            .filter(|it| !self.requested.contains(*it))
+        {
+            self.files.remove(name);
+        }
     }
 
     fn walk(&mut self, rules: &IgnoreRules, filter: ContextFilter) -> io::Result<()> {

@@ -93,8 +93,8 @@ impl ImageBuild {
     /// # Errors
     /// Fails unless the build completes. [`Reason::Unsupported`] means that Docker could build the file.
     pub async fn run(&self, server: &Server) -> Result<BuildView, Failure> {
-        let body = self.body()?;
-        send(body, self.scan(ContextFilter::Docker)?, server).await
+        let mut body = self.body()?;
+        send(&mut body, self.scan(ContextFilter::Docker)?, server).await
     }
 
     /// Lists the context's files.
@@ -175,7 +175,7 @@ fn secret_mount(text: &str) -> Result<(String, String), Failure> {
 
 /// The second half of [`ImageBuild::run`], for a caller that has already scanned the context.
 pub async fn send(
-    mut body: BuildBody,
+    body: &mut BuildBody,
     context: ContextFiles,
     server: &Server,
 ) -> Result<BuildView, Failure> {
@@ -189,7 +189,7 @@ pub async fn send(
     let manifest = context.into_manifest()?;
     upload::send(server, namespace, &root, &manifest, &BTreeMap::new()).await?;
     body.context = Some(manifest.tree_at("").sha256);
-    Box::pin(progress::run(&body, namespace, server)).await
+    Box::pin(progress::run(body, namespace, server)).await
 }
 
 #[cfg(test)]

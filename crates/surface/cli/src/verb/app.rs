@@ -81,6 +81,7 @@ fn print_file(app: &AppView, out: &CliOutput) -> Result<(), Failure> {
         ))
         .next("prismctl whoami"));
     };
+    out.restrict_stdout_file();
     let name = ("app".to_owned(), Value::from(app.name.as_str()));
     let file = Value::Object(Map::from_iter([name].into_iter().chain(settings)));
     match out.format {

@@ -15,16 +15,6 @@ pub(super) struct LossReport<'a> {
     pub handovers: &'a [FileHandover],
 }
 
-/// A volume on a directory with code would hide the code of every later image.
-fn suggestion(replica: &DiscardedReplica, database: &OwnDatabase) -> Option<VolumePath> {
-    let directory = database.directory.clone();
-    let file = (database.kind.works_through_link()).then(|| database.path.clone());
-    let forms = [(directory, false), (file, true)].into_iter();
-    forms
-        .filter_map(|(at, file)| Some(VolumePath { at: at?, file }))
-        .find(|path| path.is_free_in(&replica.spec))
-}
-
 fn shell_word(text: &str) -> String {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "/._-:".contains(c);
     match text.chars().all(is_plain) {
@@ -124,11 +114,13 @@ impl LossReport<'_> {
         }
         if let Some(volume) = replica.new_volumes().find(|it| holds(it, database)) {
             return format!(
-                "volume {} cannot take it, because that volume has files, is in use or must be on another node; remove or rename the volume",
+                "volume {} cannot take it, because that volume has files, is in use or must be on another node; {copy_out}, or accept its loss to use the volume's files",
                 volume.name
             );
         }
-        match suggestion(replica, database).filter(|_| replica.spec.kind.has_overlay_root()) {
+        match VolumePath::for_database(database, &replica.spec)
+            .filter(|_| replica.spec.kind.has_overlay_root())
+        {
             Some(_) => format!(
                 "this {kind} database is outside any volume. To keep it, run `{}`",
                 self.command(replica)
@@ -145,7 +137,7 @@ impl LossReport<'_> {
         for it in self.surveyed.iter().filter(|it| it.replica.is_protected()) {
             paths.extend(it.databases().filter_map(|database| {
                 let keeper = self.keeper(&it.replica, database).map(VolumePath::from);
-                keeper.or_else(|| suggestion(&it.replica, database))
+                keeper.or_else(|| VolumePath::for_database(database, &it.replica.spec))
             }));
         }
         let label = replica.spec.labels.get(APP_NAME_LABEL);

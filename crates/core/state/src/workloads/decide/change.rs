@@ -62,7 +62,7 @@ pub(crate) fn change(
     match change {
         WorkloadChange::Scale(replicas) => crate::apps::follow::scaled(d, old, *replicas),
         WorkloadChange::Rollback { .. } if target.number != old.revision => {
-            crate::apps::follow::rolled_back(d, old, target)?
+            crate::apps::rollback::rolled_back(d, old, target)?
         }
         _ => {}
     }

@@ -52,7 +52,10 @@ pub(crate) fn advance_rollout(
         }
         (_, RolloutStep::HookDone) => new.rollout.hook_done = true,
         (_, RolloutStep::Progress) => {}
-        (_, RolloutStep::Complete) => complete(d, &mut new, target),
+        (_, RolloutStep::Complete) => {
+            complete(d, &mut new, target);
+            crate::apps::follow::completed(d, old)?;
+        }
         (_, RolloutStep::Fail(failure)) => {
             let mut failure = failure.clone();
             if let Some(note) = overdue_note(d.state, old, &failure) {

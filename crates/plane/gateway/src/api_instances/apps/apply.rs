@@ -12,7 +12,6 @@ use tokio::sync::OwnedMutexGuard;
 
 use super::edit::{self, BuiltSource, EditedApp};
 use super::prepare::{self, PreparedApp};
-use crate::api_data::admission::AdmissionMode;
 use crate::api_instances::stacks::push::{GitTarget, is_push};
 use crate::api_instances::stacks::request::{StackKey, require_verb};
 use crate::api_instances::stacks::secrets::SavedRequest;
@@ -50,6 +49,14 @@ fn body_problem(body: &AppBody) -> Option<(&'static str, &'static str)> {
             "git",
             body.git.is_none() || body.release.is_none(),
             "cannot be combined with `release`",
+        ),
+        (
+            "release.source",
+            body.release
+                .as_ref()
+                .and_then(|it| it.source.as_ref())
+                .is_none_or(is_commit),
+            "expected a digest",
         ),
         (
             "release.commit",
@@ -169,12 +176,14 @@ async fn commit(
     let read = |s: &State| {
         let mut edited = EditedApp::new(s, key, body, source)?;
         if source.is_some() {
-            edited.check_rollback(s, body, is_push(request))?;
+            edited.check_rollback(body, is_push(request))?;
         }
+        edited.check_deferred(s, request.rights(s))?;
         ApiResult::Ok((prepare::versions(s, &edited.record), edited))
     };
     let (checked, mut edited) = app.control.read(read).await?;
-    let mut prepared = PreparedApp::new(app, request, &edited, checked).await?;
+    let mut prepared =
+        PreparedApp::new(app, request, &edited.record, edited.workloads()?, checked).await?;
     prepared
         .save_git_request(app, request, body, source)
         .await?;
@@ -189,16 +198,12 @@ async fn commit(
     let files = own_files::impact(app, &Vec::from_iter(prepared.specs()), &removed).await;
     data_impact.extend_from_slice(&files.entries);
     impact::require_consent(request, &data_impact)?;
+    app.control
+        .read(|s| prepared.let_sources_stop(s, files.sources()))
+        .await?;
     files.reserve_volumes(app).await?;
     edited.warnings.extend(files.warnings);
-    for (_, workload) in prepared
-        .workloads
-        .iter_mut()
-        .filter(|it| it.1.changes_volumes())
-    {
-        workload.admit(app, request, AdmissionMode::Apply).await?;
-        request.effect.mark();
-    }
+    prepared.create_volumes(app, request).await?;
     prepared.secrets.write(app, request, &key.namespace).await?;
     let command = Command::App(AppCommand::Apply(Box::new(prepared.request())));
     let mut applied = outcome(app, request, key, app.propose(request, command).await?).await?;
@@ -270,9 +275,11 @@ async fn outcome(
     let Reply::AppApplied { changed } = reply else {
         return Err(submit::unexpected(&reply));
     };
-    let read = |s: &State| super::find(s, key).map(|record| super::view(app, request, s, &record));
-    let (view, mut all) = (app.control.read(read).await?, Vec::new());
-    for member in &view.workloads {
+    let read = |s: &State| {
+        super::find(s, key).map(|record| (super::view(app, request, s, &record), record.retired))
+    };
+    let ((view, retired), mut all) = (app.control.read(read).await?, Vec::new());
+    for member in view.workloads.iter().filter(|it| !retired.contains(&it.id)) {
         let workload = workloads::detailed_view(app, request, member.id).await?;
         let changed = changed.contains(&member.id);
         all.push(WorkloadApplied {

@@ -1,5 +1,6 @@
 //! Checks out an app's repository and builds it on the cluster.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use prism_api::{AppBody, BuildBody, BuildEvent};
@@ -7,7 +8,7 @@ use prism_app::BuildSettings;
 use prism_checkout::DiskFiles;
 use prism_detect::{DetectError, SourceFiles};
 use prism_dockerfile::{IgnoreRules, MAX_DOCKERFILE_BYTES, decode_text};
-use prism_spec::{AppFile, AppRelease, AppSettings, BuildSpec, limits};
+use prism_spec::{AppFile, AppRelease, AppSettings, BuildSpec, ManifestEntry, limits};
 use prism_state::State;
 use tokio::runtime::Handle;
 
@@ -44,7 +45,7 @@ fn fetch_and_build(task: &AppLoad, runtime: &Handle) -> ApiResult<BuiltSource> {
     };
     edit::definition(&record, &unbuilt).workloads()?;
     let settings = BuildSettings::read(&record.settings)?;
-    let release = build(
+    let (release, skipped) = build(
         task,
         &settings,
         &checkout.files().in_directory(&settings.context),
@@ -57,6 +58,12 @@ fn fetch_and_build(task: &AppLoad, runtime: &Handle) -> ApiResult<BuiltSource> {
         },
         file,
         git: Some((source, checkout.reference.clone())),
+        warnings: Vec::from_iter((!skipped.is_empty()).then(|| {
+            format!(
+                "The build did not receive {:.300}. To include a path, add !PATH to .dockerignore.",
+                skipped.join(", ")
+            )
+        })),
     })
 }
 
@@ -82,12 +89,36 @@ fn read_first(files: &DiskFiles, names: &[&str]) -> ApiResult<Option<(String, St
     Ok(None)
 }
 
+/// Leaves out the files that a deploy of a directory leaves out, and returns those with credentials.
+fn remove_private(
+    entries: &mut Vec<ManifestEntry>,
+    files: &DiskFiles,
+    rules: &IgnoreRules,
+) -> Vec<String> {
+    let is_requested = |path: &str| rules.exceptions().any(|it| it == path);
+    let mut skipped = BTreeSet::new();
+    entries.retain(|entry| {
+        let ends = entry.path.match_indices('/').map(|it| it.0);
+        let mut paths = ends.chain([entry.path.len()]).map(|end| &entry.path[..end]);
+        let private = paths.find(|path| {
+            let read = || Some(read_first(files, &[*path]).ok()??.1);
+            !is_requested(path)
+                && prism_app::holds_credentials(path.rsplit('/').next().unwrap_or(path), read)
+        });
+        skipped.extend(private.map(str::to_owned));
+        private.is_none()
+            && (is_requested(&entry.path) || !AppFile::NAMES.contains(&entry.path.as_str()))
+    });
+    Vec::from_iter(skipped)
+}
+
+/// Returns the release, and the paths that were left out because they hold credentials.
 fn build(
     task: &AppLoad,
     settings: &BuildSettings,
     files: &DiskFiles,
     runtime: &Handle,
-) -> ApiResult<AppRelease> {
+) -> ApiResult<(AppRelease, Vec<String>)> {
     let missing = |what: &str| ApiError::invalid(format!("the repository has no {what}"));
     let root = files.resolve(".")?.filter(|it| it.is_dir());
     let root = root.ok_or_else(|| missing(&format!("directory {}", settings.context)))?;
@@ -109,14 +140,16 @@ fn build(
         IgnoreRules::parse(&rules).map_err(|e| ApiError::invalid(format!(".dockerignore: {e}")))?;
     let mut contents = TreeContents::default();
     let entries = contents.walk(&root, Some(&rules));
-    let entries =
+    let mut entries =
         entries.map_err(|e| ApiError::invalid(format!("cannot read the repository: {e}")))?;
-    let is_file = |it: &&prism_spec::ManifestEntry| it.sha256.is_some() || it.link.is_some();
+    let skipped = remove_private(&mut entries, files, &rules);
+    let is_file = |it: &&ManifestEntry| it.sha256.is_some() || it.link.is_some();
     let mut paths = Vec::from_iter(entries.iter().filter(is_file).map(|it| it.path.clone()));
     paths.sort();
     let recipe = settings.recipe(&CheckoutFiles { files, paths }, own.is_some());
     let recipe = recipe.map_err(|e| ApiError::invalid(e.0))?;
     let context = contents.add_manifest(entries, None)?.digest;
+    let source = prism_app::source_digest(&context, own.as_ref().map(|it| it.1.as_str()));
     trees::store(task, &contents, runtime)?;
     let body = BuildBody {
         name: BuildSettings::image_name(&task.key.name),
@@ -136,6 +169,7 @@ fn build(
         memory: settings.memory,
         ..BuildBody::default()
     };
+    let code_directory = settings.code_directory(&body.dockerfile, body.target.as_deref());
     let mut progress =
         |event: &BuildEvent| task.report(format!("building ({:.200})", event.to_string().trim()));
     let run = builds::run(
@@ -149,7 +183,12 @@ fn build(
     let image = built
         .image
         .ok_or_else(|| internal("the build has no image"))?;
-    Ok(prism_app::release_of(image, &built.ports, &recipe))
+    let release = AppRelease {
+        source: Some(source),
+        code_directory,
+        ..prism_app::release_of(image, &built.ports, &recipe)
+    };
+    Ok((release, skipped))
 }
 
 /// The files that the build will receive.

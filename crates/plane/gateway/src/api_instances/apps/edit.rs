@@ -1,11 +1,15 @@
 //! Applies a request to an app's record. Does no I/O.
 
-use prism_api::AppBody;
-use prism_app::{AppDefinition, BuildSettings};
-use prism_spec::{AppRelease, AppSettings, GitSource, WorkloadSpec};
-use prism_state::{AppRecord, State};
-use prism_types::Reason;
+use std::collections::BTreeMap;
 
+use prism_api::AppBody;
+use prism_app::{AppDefinition, BuildSettings, entries};
+use prism_spec::{AppRelease, AppSettings, GitSource, WorkloadSpec};
+use prism_state::{AppRecord, State, WorkloadRecord};
+use prism_types::{Name, Reason, WorkloadId};
+use serde_json::Value;
+
+use super::checks::is_unidentified;
 use crate::api_instances::stacks::request::StackKey;
 use crate::handler::api_error::{ApiError, ApiResult};
 
@@ -16,6 +20,7 @@ pub(super) struct BuiltSource {
     pub file: Option<AppSettings>,
     /// The repository, and the full name of the ref that pushes must name.
     pub git: Option<(GitSource, Option<String>)>,
+    pub warnings: Vec<String>,
 }
 
 impl BuiltSource {
@@ -25,6 +30,7 @@ impl BuiltSource {
             release: body.release.clone()?.into(),
             file: body.file.clone().map(AppSettings::of),
             git: None,
+            warnings: Vec::new(),
         })
     }
 }
@@ -35,6 +41,14 @@ pub(super) struct EditedApp {
     pub release: AppRelease,
     pub changed_settings: Vec<String>,
     pub warnings: Vec<String>,
+    /// The record before the request.
+    pub old: AppRecord,
+    /// The release that the app ran before the request.
+    pub running: Option<AppRelease>,
+    /// The process that the main workload ran before the request.
+    main_process: Option<String>,
+    /// The workers that keep other code than `release`, because their own rollout has failed.
+    lagging: BTreeMap<Name, AppRelease>,
 }
 
 /// The stored record, an adopted one, or an empty one.
@@ -45,6 +59,10 @@ pub(super) fn current(state: &State, key: &StackKey, body: &AppBody) -> ApiResul
         .unwrap_or_else(new);
     if record.version == 0 {
         record.private = body.private.unwrap_or(true);
+    }
+    if body.version.is_some_and(|it| it != record.version) {
+        let message = format!("app {} was changed meanwhile; try again", key.name);
+        return Err(ApiError::new(Reason::Conflict, message));
     }
     Ok(record)
 }
@@ -75,21 +93,25 @@ impl EditedApp {
         source: Option<&BuiltSource>,
     ) -> ApiResult<Self> {
         let old = current(state, key, body)?;
+        let running = state.running_release(&old);
         let release = source.map(|it| it.release.clone());
-        let release = release
-            .or_else(|| state.running_release(&old))
-            .ok_or_else(|| {
-                ApiError::not_found(format!(
-                    "there is no app {}; deploy its source first",
-                    key.name
-                ))
-            })?;
+        let release = release.or_else(|| running.clone()).ok_or_else(|| {
+            ApiError::not_found(format!(
+                "there is no app {}; deploy its source first",
+                key.name
+            ))
+        })?;
         let mut record = old.clone();
         if let Some(source) = source {
             record.settings = settings_with(&old, source.file.as_ref(), body);
             record.file.clone_from(&source.file);
             record.git = source.git.clone().map(|it| it.0);
             record.origin = body.origin.clone().unwrap_or(record.origin);
+            record.last_error = None;
+            // The code of such a release cannot be recognised, so its rollback ends with any deploy.
+            for release in record.releases.iter_mut().filter(|it| is_unidentified(it)) {
+                release.rolled_back = false;
+            }
         } else {
             record.settings.apply(&patch_of(body));
             prism_app::pin_addon_images(&mut record.settings, &old.settings);
@@ -98,48 +120,36 @@ impl EditedApp {
             record.add_release(release.clone());
         }
         let patch = old.settings.patch_to(&record.settings);
+        let main = state.workload_named(&key.namespace, &key.name);
+        let is_main = |it: &(&String, &WorkloadId)| main.is_some_and(|main| main.id == *it.1);
+        let own_release = |it: &WorkloadRecord| {
+            let own = old.release(state.workload_spec(it.id)?.written_image()?)?;
+            let has_worked = it.stable_revision == Some(it.revision);
+            (source.is_none() && has_worked && own.image != release.image)
+                .then(|| (it.name.clone(), own.clone()))
+        };
         let mut edited = Self {
+            lagging: state
+                .app_workloads(&old)
+                .into_iter()
+                .filter_map(own_release)
+                .collect(),
             changed_settings: patch.leaves().into_iter().map(|it| it.0).collect(),
-            warnings: Vec::new(),
+            warnings: source.map(|it| it.warnings.clone()).unwrap_or_default(),
+            main_process: old.workloads.iter().find(is_main).map(|it| it.0.clone()),
             record,
             release,
+            old,
+            running,
         };
-        edited.add_warnings(&old, &patch_of(body), source.is_some());
+        edited.check_skipped(&patch_of(body))?;
+        edited.check_variables()?;
+        edited.add_warnings(&patch_of(body), source.is_some());
         Ok(edited)
     }
 
-    /// Keeps a change of settings or a repeated push from undoing a rollback.
-    pub(super) fn check_rollback(
-        &mut self,
-        state: &State,
-        body: &AppBody,
-        is_push: bool,
-    ) -> ApiResult<()> {
-        let (name, old) = (
-            &self.record.name,
-            state.app(&self.record.namespace, &self.record.name),
-        );
-        let Some(old) = old.filter(|it| {
-            it.release(&self.release.image)
-                .is_some_and(|it| it.rolled_back)
-        }) else {
-            return Ok(());
-        };
-        let is_edited = settings_with(old, old.file.as_ref(), body)
-            != settings_with(old, old.file.as_ref(), &AppBody::default());
-        if is_push || is_edited {
-            let message = format!(
-                "this is the code that app {name} was rolled back from. To change only settings, add --no-build or use `prismctl env`. To run this code again, deploy it without changing settings"
-            );
-            return Err(ApiError::new(Reason::Conflict, message));
-        }
-        self.warnings
-            .push("This is the code that was rolled back, and it now runs again.".to_owned());
-        Ok(())
-    }
-
-    fn add_warnings(&mut self, old: &AppRecord, patch: &AppSettings, is_built: bool) {
-        let record = &self.record;
+    fn add_warnings(&mut self, patch: &AppSettings, is_built: bool) {
+        let (old, record) = (&self.old, &self.record);
         let (in_file, now) = (
             record.file.iter().flat_map(AppSettings::leaves),
             record.settings.leaves(),
@@ -150,9 +160,14 @@ impl EditedApp {
                 .iter()
                 .any(|it| format!("{path}.").starts_with(&format!("{}.", it.0)))
         };
+        let is_extended = |(path, value): &(String, &Value)| {
+            let all = entries(record.settings.get(path));
+            matches!(path.as_str(), "secrets" | "volumes")
+                && entries(value).iter().all(|it| all.contains(it))
+        };
         let overridden = Vec::from_iter(
             in_file
-                .filter(|it| is_edited(&it.0) && !now.contains(it))
+                .filter(|it| is_edited(&it.0) && !now.contains(it) && !is_extended(it))
                 .map(|it| it.0),
         );
         if !overridden.is_empty() {
@@ -178,7 +193,36 @@ impl EditedApp {
     }
 
     pub(super) fn workloads(&self) -> ApiResult<Vec<(String, WorkloadSpec)>> {
-        Ok(definition(&self.record, &self.release).workloads()?)
+        let translate = |record, release| {
+            let main_process = self.main_process.as_deref();
+            AppDefinition {
+                main_process,
+                ..definition(record, release)
+            }
+            .workloads()
+        };
+        let mut all = translate(&self.record, &self.release)?;
+        for (name, release) in &self.lagging {
+            let own = translate(&self.record, release)?
+                .into_iter()
+                .find(|it| it.1.name == *name);
+            if let (Some(own), Some(slot)) = (own, all.iter_mut().find(|it| it.1.name == *name)) {
+                *slot = own;
+            }
+        }
+        let before = self
+            .running
+            .as_ref()
+            .and_then(|it| translate(&self.old, it).ok());
+        // A spec without a count keeps the current one, which may be a removed setting or another process's.
+        for (role, spec) in &mut all {
+            let mut earlier = before.iter().flatten().filter(|it| it.1.name == spec.name);
+            let is_outdated = earlier.any(|it| it.0 != *role || it.1.replicas.is_some());
+            if is_outdated && spec.policy.scale.is_none() && !spec.policy.per_node {
+                spec.replicas.get_or_insert(1);
+            }
+        }
+        Ok(all)
     }
 }
 
@@ -190,5 +234,6 @@ pub(super) fn definition<'a>(record: &'a AppRecord, release: &'a AppRelease) -> 
         release,
         origin: &record.origin,
         is_private: record.private,
+        main_process: None,
     }
 }

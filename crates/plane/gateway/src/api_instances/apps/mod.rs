@@ -3,6 +3,7 @@
 
 mod apply;
 mod checkout;
+mod checks;
 mod edit;
 mod prepare;
 mod rollback;
@@ -22,7 +23,7 @@ use crate::handler::api_request::ApiRequest;
 use crate::handler::workload_lookup::with_specs;
 use crate::handler::{list, response};
 pub(crate) use apply::{apply, deploy};
-pub(crate) use rollback::rollback_warnings;
+pub(crate) use rollback::{restore_processes, rollback_warnings};
 
 /// The app in the request's path.
 pub(crate) async fn key_of(app: &App, request: &ApiRequest) -> ApiResult<StackKey> {
@@ -80,6 +81,13 @@ fn view(app: &App, request: &ApiRequest, state: &State, record: &AppRecord) -> A
     let shown = |it: &AppSettings| workloads::may_read_spec(request).then(|| it.to_value());
     let mut members = state.app_workloads(record);
     members.sort_by_key(|it| &it.name);
+    let failure = members.iter().find_map(|it| {
+        let failure = it.rollout.failure.as_ref()?;
+        Some(format!(
+            "revision {} of workload {} failed: {}",
+            failure.revision, it.name, failure.message
+        ))
+    });
     let release = state.running_release(record);
     let key = StackKey {
         namespace: record.namespace.clone(),
@@ -96,7 +104,7 @@ fn view(app: &App, request: &ApiRequest, state: &State, record: &AppRecord) -> A
         commit: release.as_ref().and_then(|it| it.commit.clone()),
         image: release.map(|it| it.image),
         deploying: app.pushes.is_deploying(&GitTarget::App(key)),
-        last_error: record.last_error.clone(),
+        last_error: record.last_error.clone().or(failure),
         author: record.author.clone(),
         updated: record.updated,
         workloads: Vec::from_iter(

@@ -5,16 +5,17 @@ use std::sync::Arc;
 use prism_api::{AppBody, DataImpactView};
 use prism_spec::{NamedVolume, WorkloadSpec};
 use prism_state::{AppRecord, AppRequest, DataAction, ExpectedVersion, State, WorkloadRecord};
-use prism_types::{Bytes, Id, WorkloadId};
+use prism_types::{Bytes, Id, InstanceId, Reason, WorkloadId};
 
-use super::edit::{BuiltSource, EditedApp};
+use super::edit::BuiltSource;
+use crate::api_data::admission::AdmissionMode;
 use crate::api_data::volumes;
 use crate::api_instances::stacks::secrets::{self, SavedRequest, SecretWrites, saved_repository};
 use crate::api_instances::stacks::{images, push};
 use crate::api_instances::workloads::prepare::{PreparedApply, apply_quota};
 use crate::api_instances::{impact, sandbox_start};
 use crate::app::App;
-use crate::handler::api_error::ApiResult;
+use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
 
 pub(super) struct PreparedApp {
@@ -45,16 +46,16 @@ impl PreparedApp {
     pub(super) async fn new(
         app: &App,
         request: &ApiRequest,
-        edited: &EditedApp,
+        record: &AppRecord,
+        mut specs: Vec<(String, WorkloadSpec)>,
         checked: Vec<(WorkloadId, ExpectedVersion)>,
     ) -> ApiResult<Self> {
-        let mut specs = edited.workloads()?;
-        let secrets = addon_secrets(app, &edited.record).await?;
+        let secrets = addon_secrets(app, record).await?;
         let complete = |s: &State| specs.iter_mut().for_each(|(_, spec)| complete(s, spec));
         app.control.read(complete).await;
         let (mut workloads, versions) = (Vec::new(), secrets.versions());
         for (role, spec) in specs {
-            let is_main = spec.name == edited.record.name;
+            let is_main = spec.name == record.name;
             let prepared = PreparedApply::for_service(app, request, spec, &versions).await;
             let mut prepared = prepared.map_err(|mut error| {
                 if !is_main {
@@ -68,7 +69,7 @@ impl PreparedApp {
         }
         let (ms, entropy) = app.control.new_id_parts();
         Ok(Self {
-            record: edited.record.clone(),
+            record: record.clone(),
             workloads,
             secrets,
             checked,
@@ -97,6 +98,51 @@ impl PreparedApp {
             self.secrets
                 .add_git(app, namespace, &git, given, saved)
                 .await?;
+        }
+        Ok(())
+    }
+
+    /// The main workload waits for a volume that takes over a worker's files, and the volume waits
+    /// for that worker to stop. So the worker must not wait for the main workload this time.
+    pub(super) fn let_sources_stop(
+        &mut self,
+        state: &State,
+        sources: impl Iterator<Item = InstanceId>,
+    ) -> ApiResult<()> {
+        let main = &self.record.name;
+        for source in sources.filter_map(|id| state.instance(id)) {
+            let worker = source.parent.workload().and_then(|id| state.workload(id));
+            let mut specs = self.workloads.iter_mut().map(|it| &mut it.1.spec);
+            let Some(spec) = specs
+                .find(|it| it.name != *main && worker.is_some_and(|worker| worker.name == it.name))
+            else {
+                continue;
+            };
+            if spec.instance.written_image() != source.spec.written_image() {
+                let message = format!(
+                    "a new volume takes over the files of {}, which would then run new code before the app is ready for it; first add the volume with: prismctl deploy --name {main} --no-build --volume PATH",
+                    spec.name
+                );
+                return Err(ApiError::new(Reason::Conflict, message));
+            }
+            let service = &mut Arc::make_mut(&mut spec.instance).service;
+            service.depends_on.retain(|it| it.workload != *main);
+        }
+        Ok(())
+    }
+
+    pub(super) async fn create_volumes(
+        &mut self,
+        app: &App,
+        request: &ApiRequest,
+    ) -> ApiResult<()> {
+        for (_, workload) in self
+            .workloads
+            .iter_mut()
+            .filter(|it| it.1.changes_volumes())
+        {
+            workload.admit(app, request, AdmissionMode::Apply).await?;
+            request.effect.mark();
         }
         Ok(())
     }

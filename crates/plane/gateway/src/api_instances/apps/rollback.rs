@@ -1,6 +1,65 @@
-//! Tells the user how a rollback differs from an app's settings, which it never changes.
+//! Completes the rollback of an app, and tells the user how the result differs from its settings.
 
-use prism_state::{RevisionRecord, State, WorkloadRecord};
+use prism_api::AppBody;
+use prism_state::{AppCommand, Command, RevisionRecord, State, WorkloadRecord};
+use prism_types::WorkloadId;
+
+use super::edit::EditedApp;
+use super::prepare::{self, PreparedApp};
+use crate::api_instances::stacks::request::StackKey;
+use crate::app::App;
+use crate::handler::api_error::ApiResult;
+use crate::handler::api_request::ApiRequest;
+
+/// Starts the processes that the restored code has, and that a later deploy had removed. Returns warnings.
+pub(crate) async fn restore_processes(
+    app: &App,
+    request: &ApiRequest,
+    main: WorkloadId,
+) -> Vec<String> {
+    let find = |s: &State| {
+        let workload = s.workload(main)?;
+        let record = s.app_of(workload).filter(|it| it.name == workload.name)?;
+        Some(StackKey {
+            namespace: record.namespace.clone(),
+            name: record.name.clone(),
+        })
+    };
+    let Some(key) = app.control.read(find).await else {
+        return Vec::new();
+    };
+    add_missing(app, request, &key).await.unwrap_or_else(|error| {
+        vec![format!(
+            "Not all processes of this code run: {}. To start them, run: prismctl deploy --name {} --no-build",
+            error.rejection.message, key.name
+        )]
+    })
+}
+
+async fn add_missing(app: &App, request: &ApiRequest, key: &StackKey) -> ApiResult<Vec<String>> {
+    let read = |s: &State| {
+        let edited = EditedApp::new(s, key, &AppBody::default(), None)?;
+        let members = s.app_workloads(&edited.record);
+        let mut missing = edited.workloads()?;
+        missing.retain(|(_, spec)| members.iter().all(|it| it.name != spec.name));
+        ApiResult::Ok((prepare::versions(s, &edited.record), edited, missing))
+    };
+    let (checked, edited, missing) = app.control.read(read).await?;
+    if missing.is_empty() {
+        return Ok(Vec::new());
+    }
+    let mut prepared = PreparedApp::new(app, request, &edited.record, missing, checked).await?;
+    prepared.create_volumes(app, request).await?;
+    let command = AppCommand::AddProcesses(Box::new(prepared.request()));
+    app.propose_step(request, Command::App(command)).await?;
+    let note = |spec: &prism_spec::WorkloadSpec| {
+        format!(
+            "Workload {} starts again, because this code has that process.",
+            spec.name
+        )
+    };
+    Ok(prepared.specs().map(note).collect())
+}
 
 /// The warnings for a rollback of `workload` to `target`. Empty unless that is an app's main workload.
 pub(crate) fn rollback_warnings(
@@ -28,7 +87,7 @@ pub(crate) fn rollback_warnings(
     ));
     // The code brings its own image and port, and secrets have a warning of their own.
     let is_setting = |field: &String| {
-        !["image", "env.PORT"].contains(&field.as_str())
+        !["image", "env.PORT", "env.FORWARDED_ALLOW_IPS", "secrets"].contains(&field.as_str())
             && !["image.", "labels.deploy/", "secrets."]
                 .iter()
                 .any(|it| field.starts_with(it))

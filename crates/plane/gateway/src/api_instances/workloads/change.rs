@@ -7,11 +7,13 @@ use prism_state::{
     Command, DataAction, DiscardedReplica, RevisionRecord, State, WorkloadChange, WorkloadCommand,
     WorkloadRecord,
 };
-use prism_types::{Reason, WorkloadId};
+use prism_types::{Reason, Verb, WorkloadId};
 use tokio::sync::OwnedMutexGuard;
 
 use super::{apply, preconditions, removed, revisions, view};
 use crate::api_data::secrets;
+use crate::api_instances::apps;
+use crate::api_instances::stacks::request::require_verb;
 use crate::api_instances::{impact, own_files};
 use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
@@ -40,11 +42,12 @@ pub(crate) async fn change(app: &App, request: &ApiRequest) -> ApiResult<Respons
     let check = |s: &State| {
         let workload = s.workload(id).ok_or_else(|| removed(id))?;
         let expected = preconditions::check(request, Some(workload))?;
-        let warnings = resolve(s, workload, &mut change)?;
+        let warnings = resolve(s, request, workload, &mut change)?;
         let checked = || preconditions::checked_version(s, workload);
         ApiResult::Ok((expected.or_else(checked), warnings))
     };
-    let (expected, warnings) = app.control.read(check).await?;
+    let (expected, mut warnings) = app.control.read(check).await?;
+    let is_rollback = matches!(change, WorkloadChange::Rollback { .. });
     let (data_impact, lost_files) = impact_of_change(app, id, &change).await;
     impact::require_consent(request, &data_impact)?;
     let reply = app
@@ -58,6 +61,9 @@ pub(crate) async fn change(app: &App, request: &ApiRequest) -> ApiResult<Respons
         )
         .await;
     let reply = reply.map_err(|why| preconditions::command_error(request, why))?;
+    if is_rollback {
+        warnings.extend(Box::pin(apps::restore_processes(app, request, id)).await);
+    }
     let mut applied = apply::outcome(app, request, reply).await?;
     applied.warnings = [warnings, lost_files, DataImpactView::lines(&data_impact)].concat();
     applied.data_impact = data_impact;
@@ -109,14 +115,27 @@ fn affected_data(
         false => DataAction::Replace(&spec),
     };
     let mut replicas = state.discarded_by_change(workload, &spec, number);
+    let mut entries = prism_state::data_impact(state, &action);
     if matches!(change, WorkloadChange::Rollback { .. }) && target.number != workload.revision {
         for (process, revision) in state.rollback_companions(workload, target) {
             if revision.is_none_or(|it| it.number != process.revision) {
                 replicas.extend(state.discarded_by_removal(process.id));
+                let earlier = revision.map(|it| revisions::spec_of(process, it));
+                let removal = DataAction::RemoveWorkload {
+                    id: process.id,
+                    volumes: false,
+                };
+                entries.extend(prism_state::data_impact(
+                    state,
+                    &earlier.as_ref().map_or(removal, DataAction::Replace),
+                ));
             }
         }
     }
-    Some((impact::of(state, &action), replicas))
+    Some((
+        impact::views(state, prism_state::DataImpact::merged(entries)),
+        replicas,
+    ))
 }
 
 fn requested_change(request: &ApiRequest) -> ApiResult<WorkloadChange> {
@@ -137,6 +156,7 @@ fn requested_change(request: &ApiRequest) -> ApiResult<WorkloadChange> {
 /// Completes and checks the inputs of a change, and returns its warnings.
 fn resolve(
     state: &State,
+    request: &ApiRequest,
     workload: &WorkloadRecord,
     change: &mut WorkloadChange,
 ) -> ApiResult<Vec<String>> {
@@ -162,9 +182,15 @@ fn resolve(
                 let preview =
                     prism_controllers::preview(state, &revisions::spec_of(workload, target));
                 warnings.extend(preview.gap.into_iter().chain(preview.warnings));
-                warnings.extend(crate::api_instances::apps::rollback_warnings(
-                    state, workload, target,
-                ));
+                warnings.extend(apps::rollback_warnings(state, workload, target));
+                let companions = state.rollback_companions(workload, target);
+                for (removed, _) in companions.iter().filter(|it| it.1.is_none()) {
+                    require_verb(
+                        request,
+                        Verb::Delete,
+                        &format!("removing workload {}", removed.name),
+                    )?;
+                }
             }
         }
         WorkloadChange::Scale(_) if workload.stopped => {

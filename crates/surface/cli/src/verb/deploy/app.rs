@@ -3,9 +3,10 @@
 use prism_api::{AppBody, GitRepository, WorkloadView};
 use prism_app::{AppDefinition, BuildSettings};
 use prism_spec::AppSettings;
+use prism_types::Name;
 
 use super::DeployArgs;
-use super::change::AppChange;
+use super::change::{AppChange, check_support, version_for};
 use super::flags::SettingsPatch;
 use super::source::SourceBuild;
 use super::target::{DeployTarget, repository_url};
@@ -56,13 +57,18 @@ async fn build_directory(
     }
     let (settings, source) = prepare(target, args)?;
     // Report an invalid setting or a missing right before the build.
+    if target.current.is_none() {
+        check_support(server).await?;
+    }
+    let default: Name = "default".parse().expect("it is a valid name");
     let draft = AppDefinition {
         name: &target.name,
-        namespace: server.target().namespace.as_ref().unwrap_or(&target.name),
+        namespace: server.target().namespace.as_ref().unwrap_or(&default),
         settings: &settings,
         release: &source.draft(),
         origin: &target.origin,
         is_private: super::url::is_local(server),
+        main_process: None,
     };
     let workloads = draft.workloads().map_err(|e| target.locate(e))?;
     let mut main = workloads
@@ -108,6 +114,28 @@ pub(super) async fn deploy(
         Some(target.origin.clone()),
         Some(super::url::is_local(server)),
     );
+    body.version = version_for(&body, target.current.as_ref());
+    let stored_file = target.current.as_ref().and_then(|it| it.file.as_ref());
+    if args.no_build
+        && target
+            .file()
+            .is_some_and(|it| Some(&it.content.settings.to_value()) != stored_file)
+    {
+        out.note(
+            "warning: prism.yaml has changed, but only a deploy without --no-build applies it",
+        );
+    }
+    let stored = target.stored();
+    let is_set = |field: &&String| {
+        let mut paths = stored.leaves().into_iter().map(|it| it.0 + ".");
+        paths.any(|it| it.starts_with(&format!("{field}.")))
+    };
+    for field in args.settings.reset.iter().filter(|it| !is_set(it)) {
+        out.note(&format!(
+            "app {0} has no setting {field}; list them with: prismctl app get {0} --settings",
+            target.name
+        ));
+    }
     let change = AppChange {
         name: &target.name,
         time_limit: args.time_limit,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use prism_api::{AppApplied, AppBody, WorkloadView, routes};
+use prism_api::{AppApplied, AppBody, AppView, WorkloadView, routes};
 use prism_types::{Millis, Name, Reason};
 
 use crate::exit::Failure;
@@ -38,10 +38,9 @@ impl AppChange<'_> {
         let call = async || server.client().call(request.clone()).await;
         let applied = match stack::change::send(call, TimeLimit::start(self.time_limit), out).await
         {
-            Err(e) if e.reason() == Some(Reason::NotFound) && !has_apps(server).await => {
-                return Err(e
-                    .with_message("the server is too old to store apps")
-                    .next("upgrade prismd"));
+            Err(e) if e.reason() == Some(Reason::NotFound) => {
+                check_support(server).await?;
+                return Err(e);
             }
             // `deploy` has no `--queue`.
             Err(e) if e.has_cause(prism_types::FailureCause::NodeTooSmall) => {
@@ -73,8 +72,15 @@ impl AppChange<'_> {
     ) -> Result<Vec<WorkloadView>, Failure> {
         let limit = TimeLimit::start(self.time_limit);
         let mut views = Vec::new();
+        let mut is_stopped = false;
         for member in applied.workloads {
             let is_main = member.workload.name == self.name.as_str();
+            // Workers follow the main workload, and get the change only once that has started.
+            if is_stopped {
+                views.push(member.workload);
+                continue;
+            }
+            is_stopped = is_main && member.workload.stopped;
             let is_idle = !is_main && !member.changed;
             let ready = Box::pin(workload::deploy::finish(
                 member, is_idle, limit, server, out,
@@ -90,7 +96,21 @@ impl AppChange<'_> {
     }
 }
 
-async fn has_apps(server: &Server) -> bool {
-    let probe = server.client().request(routes::AppList).await;
-    !probe.is_err_and(|error| error.reason() == Some(Reason::NotFound))
+/// Fails if the server has no routes for apps.
+pub(super) async fn check_support(server: &Server) -> Result<(), Failure> {
+    match server.call(routes::AppList).await {
+        Err(e) if e.reason() == Some(Reason::NotFound) => Err(e
+            .with_message("the server is too old to store apps")
+            .next("upgrade prismd")),
+        _ => Ok(()),
+    }
+}
+
+/// The version that a change requires. Its lists extend those of `current`, and would erase a concurrent addition.
+pub(super) fn version_for(body: &AppBody, current: Option<&AppView>) -> Option<u64> {
+    let patch = body.settings.as_ref()?;
+    let has_list = ["secrets", "volumes"]
+        .iter()
+        .any(|it| patch.get(it).is_some());
+    has_list.then(|| current.map_or(0, |it| it.version))
 }

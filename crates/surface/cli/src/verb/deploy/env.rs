@@ -1,13 +1,13 @@
 //! `env`: lists and changes the variables of an app, without a build.
 
 use clap::{Args, Subcommand};
-use prism_api::{AppBody, routes};
+use prism_api::{AppBody, AppView, routes};
 use prism_spec::AppSettings;
 use prism_types::{Fault, Millis, Name, Reason, parse_duration};
 use serde_json::{Value, json};
 
 use super::args::VariableArgs;
-use super::change::AppChange;
+use super::change::{AppChange, version_for};
 use super::flags::SettingsPatch;
 use crate::exit::{CliResult, Exit, Failure};
 use crate::impact::DataLossArgs;
@@ -97,13 +97,14 @@ pub async fn run(command: EnvCommand, server: &Server, out: &CliOutput) -> CliRe
             },
         ),
     };
-    let settings = find(&args.app, server).await?;
+    let (settings, view) = find(&args.app, server).await?;
     let mut patch = SettingsPatch::new(&settings);
     patch.add_variables(&flags)?;
-    let body = AppBody {
+    let mut body = AppBody {
         settings: Some(patch.finish().to_value()),
         ..AppBody::default()
     };
+    body.version = version_for(&body, Some(&view));
     let (change, steps) = (
         AppChange {
             name: &args.app,
@@ -131,7 +132,7 @@ pub async fn run(command: EnvCommand, server: &Server, out: &CliOutput) -> CliRe
     Ok(Exit::Ok)
 }
 
-async fn find(name: &Name, server: &Server) -> Result<AppSettings, Failure> {
+async fn find(name: &Name, server: &Server) -> Result<(AppSettings, AppView), Failure> {
     let view = server
         .call(routes::AppGet.at(name.as_str()))
         .await
@@ -141,18 +142,18 @@ async fn find(name: &Name, server: &Server) -> Result<AppSettings, Failure> {
             }
             _ => e,
         })?;
-    let settings = view.settings.ok_or_else(|| {
+    let settings = view.settings.clone().ok_or_else(|| {
         Failure::failed(
             Fault::Usage,
             format!("app {name} has settings that you may not read"),
         )
         .next("prismctl whoami")
     })?;
-    Ok(AppSettings::of(settings))
+    Ok((AppSettings::of(settings), view))
 }
 
 async fn list(name: &Name, server: &Server, out: &CliOutput) -> CliResult {
-    let settings = find(name, server).await?;
+    let (settings, _) = find(name, server).await?;
     let running = server
         .call(routes::WorkloadGet.at(name.as_str()))
         .await?

@@ -25,6 +25,7 @@ pub(super) struct SourceBuild {
     /// Whether Prism has chosen a base image from a registry.
     has_default_base: bool,
     commit: Option<String>,
+    code_directory: Option<String>,
 }
 
 /// Advice for a directory that holds a spec of another kind, or a site in ignored files.
@@ -97,7 +98,7 @@ impl SourceBuild {
             !args.print_dockerfile || file.metadata().is_ok_and(|meta| meta.len() > 0)
         });
         let is_own = settings.uses_dockerfile(has_dockerfile);
-        let context = if is_own {
+        let mut context = if is_own {
             if let Some(image) = args
                 .settings
                 .image
@@ -124,6 +125,7 @@ impl SourceBuild {
             build.target.clone_from(&args.build.steps.target);
             ContextFiles::scan(&directory, None, ContextFilter::Generated)?
         };
+        context.remove_app_file();
         let recipe = settings.recipe(&context, is_own);
         let recipe = recipe
             .map_err(|e| Failure::invalid(e.0).or_next(detection_hint(&directory, &context)))?;
@@ -132,6 +134,8 @@ impl SourceBuild {
             build.dockerfile = DockerfileSource::Text(recipe.dockerfile.clone());
         }
         Ok(Self {
+            code_directory: settings
+                .code_directory(&build.body()?.dockerfile, build.target.as_deref()),
             build,
             context,
             recipe,
@@ -142,11 +146,15 @@ impl SourceBuild {
 
     /// A release that stands in for the result, so that the settings can be checked before the build.
     pub(super) fn draft(&self) -> AppRelease {
-        prism_app::release_of("unbuilt".to_owned(), &[], &self.recipe)
+        AppRelease {
+            code_directory: self.code_directory.clone(),
+            ..prism_app::release_of("unbuilt".to_owned(), &[], &self.recipe)
+        }
     }
 
     pub(super) async fn run(self, server: &Server) -> Result<AppRelease, Failure> {
-        let built = image_build::send(self.build.body()?, self.context, server).await;
+        let mut body = self.build.body()?;
+        let built = image_build::send(&mut body, self.context, server).await;
         let built = built.map_err(|failure| match self.has_default_base {
             true => suggest_host_image(failure),
             false => failure,
@@ -156,8 +164,15 @@ impl SourceBuild {
             &built.ports,
             &self.recipe,
         );
+        let is_generated = matches!(self.build.dockerfile, DockerfileSource::Text(_));
+        let own = (!is_generated).then_some(body.dockerfile.as_str());
         Ok(AppRelease {
+            source: body
+                .context
+                .as_ref()
+                .map(|it| prism_app::source_digest(it, own)),
             commit: self.commit,
+            code_directory: self.code_directory,
             ..release
         })
     }

@@ -50,22 +50,41 @@ pub(super) fn is_local(server: &Server) -> bool {
 }
 
 impl WebEndpoint {
-    fn of_route(route: &RouteView, server: &str) -> Self {
+    async fn of_route(route: &RouteView, server: &str) -> Self {
         let is_tls = route.tls != "off";
+        let mut ports = route.node_ports.clone().unwrap_or_default();
         // Nodes do not report which listener has TLS. By convention its port is the higher one.
-        let ports = route.node_ports.iter().flatten().copied();
+        ports.sort_unstable();
+        if let [_, .., highest] = ports[..]
+            && Self::is_plain(server, highest).await
+        {
+            ports.reverse();
+        }
         Self {
             host: route.host.replace('*', "www"),
-            port: if is_tls {
-                ports.max().unwrap_or(443)
-            } else {
-                ports.min().unwrap_or(80)
+            port: match is_tls {
+                true => ports.last().copied().unwrap_or(443),
+                false => ports.first().copied().unwrap_or(80),
             },
             path: route.path.trim_end_matches('/').to_owned(),
             is_tls,
             node: server.to_owned(),
             expects_http: true,
         }
+    }
+
+    /// Whether a listener for routes answers without TLS. The request names no route, so no app sees it.
+    async fn is_plain(server: &str, port: u16) -> bool {
+        let endpoint = Self {
+            host: "prism.invalid".to_owned(),
+            port,
+            path: String::new(),
+            is_tls: false,
+            node: server.to_owned(),
+            expects_http: true,
+        };
+        let status = tokio::time::timeout(Duration::from_secs(1), endpoint.probe()).await;
+        matches!(status, Ok(Ok(Some(404))))
     }
 
     fn of_port(port: &PublishedPortView, server: &str, is_generated: bool) -> Option<Self> {
@@ -165,11 +184,10 @@ pub(super) async fn wait(
     let host = host_of(server.address());
     let mut endpoints = Vec::new();
     for view in workloads {
-        endpoints.extend(
-            view.routes
-                .iter()
-                .map(|route| (view, WebEndpoint::of_route(route, host))),
-        );
+        // The first endpoint that answers is the result, so one route of each workload is enough.
+        if let Some(route) = view.routes.first() {
+            endpoints.push((view, WebEndpoint::of_route(route, host).await));
+        }
     }
     for view in workloads {
         let is_generated = view.labels.contains_key(APP_ORIGIN_LABEL);

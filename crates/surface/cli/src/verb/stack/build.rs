@@ -111,7 +111,7 @@ impl StackBuilder<'_> {
             .scan(ContextFilter::Docker)
             .map_err(|e| limitation(e.message()))?;
         image_build::latest_reference(
-            &image_build::send(build.body()?, context, self.server).await?,
+            &image_build::send(&mut build.body()?, context, self.server).await?,
         )
     }
 

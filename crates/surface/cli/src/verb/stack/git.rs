@@ -131,7 +131,9 @@ pub(crate) fn read_variables(paths: &[String]) -> Result<Variables, Failure> {
         return Ok(Variables::new());
     }
     if let Some(missing) = paths.iter().find(|path| !Path::new(path).exists()) {
-        return Err(Failure::file(format!("the env file {missing} does not exist")));
+        return Err(Failure::file(format!(
+            "the env file {missing} does not exist"
+        )));
     }
     let project = load_env_files(paths, &Variables::new())?;
     match project.warnings.first() {

@@ -26,7 +26,11 @@ pub(super) fn listing(items: Vec<RevisionView>) -> Table {
             revision.cause.to_string(),
             human::age(revision.created, now()),
             revision.revision_id.unwrap_or_default(),
-            revision.commit.as_deref().map(short_commit).unwrap_or_default(),
+            revision
+                .commit
+                .as_deref()
+                .map(short_commit)
+                .unwrap_or_default(),
             revision.author.unwrap_or_default(),
             revision.image.unwrap_or_default(),
             details,

@@ -1,0 +1,16 @@
+start_server
+cat > web/insert.py <<'P'
+import sqlite3, sys
+database = sqlite3.connect(sys.argv[1])
+database.executescript("CREATE TABLE IF NOT EXISTS rows (id int); INSERT INTO rows VALUES (1)")
+P
+write_server one 'WORKDIR /app' 'COPY . .'
+
+echo 'release: python3 insert.py release.db' > web/Procfile
+fails 'deploy with --volume /app/release.db' prismctl deploy web
+
+echo 'worker: python3 insert.py worker.db; touch /tmp/written; trap exit TERM; sleep 600 & wait' > web/Procfile
+deploy web; soon prismctl exec web-worker -- test -e /tmp/written
+fails 'no-build --volume /app/worker.db' prismctl env set web A=1
+deploy --name web --no-build --volume /app/worker.db; answers one
+soon says '^2$' prismctl exec web-worker -- python3 -c 'import sqlite3; print(len(list(sqlite3.connect("worker.db").execute("SELECT * FROM rows"))))'

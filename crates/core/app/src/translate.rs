@@ -225,6 +225,10 @@ impl AppDefinition<'_> {
         if let Some(command) = stated.get("command").as_str() {
             derived["command"] = json!(["sh", "-c", prism_detect::start_script(command)]);
         }
+        // Flags always write a list, in which `none` is not valid.
+        if *stated.get("network") == json!(["none"]) {
+            derived["network"] = "none".into();
+        }
         let mounts = entries(stated.get("volumes"))
             .into_iter()
             .map(|it| volumes::expand(self.name, it, self.release.code_directory.as_deref()));

@@ -227,3 +227,11 @@ fn a_volume_cannot_hide_the_code() {
         );
     }
 }
+
+#[test]
+fn flags_can_turn_the_network_off_and_on() {
+    for rule in ["none", "internet"] {
+        let listed = web(&json!({"network": [rule], "build": {"network": [rule]}}));
+        assert_eq!(listed, web(&json!({"network": rule})));
+    }
+}

@@ -61,6 +61,14 @@ crate::named_enum! {
         BackupRepository = "backup_repository",
         /// A push to an app's Git repository was not deployed.
         AppDeploy = "app_deploy",
+        /// A volume's files are older than the cluster or a backup last saw them.
+        VolumeRolledBack = "volume_rolled_back",
+        /// A backup is much smaller than the one before it.
+        BackupShrank = "backup_shrank",
+        /// A backup needs files of its repository that are damaged or missing.
+        BackupDamaged = "backup_damaged",
+        /// A schedule leaves out data that it cannot back up.
+        BackupIncomplete = "backup_incomplete",
     }
 }
 

@@ -14,7 +14,7 @@ use prism_file_tree::{Capture, CaptureMode, Entry, Kind, OwnerMap, Tree};
 use rustic_core::repofile::BlobType;
 
 use crate::chunker::Chunker;
-use crate::error::{Result, local_io};
+use crate::error::{Result, damaged, local_io};
 use crate::index::Index;
 use crate::lock::{Lock, LockMode};
 use crate::packer::{Packer, compressor};
@@ -167,6 +167,11 @@ impl Repository {
             });
         }
         packer.finish()?;
+        if !self.damaged_packs()?.is_subset(&index.damaged) {
+            return Err(damaged(
+                "a corrupt pack was found during the backup; the next backup avoids it",
+            ));
+        }
         self.commit(&lock, &mut snapshots)?;
         Ok(Backup { snapshots, frozen })
     }

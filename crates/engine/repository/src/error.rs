@@ -20,7 +20,7 @@ pub enum Error {
     #[error("the repository has no backup {0}")]
     NoSnapshot(String),
     /// A file of the repository is missing or corrupt.
-    #[error("the repository is damaged: {0}; run `restic check --read-data` on it")]
+    #[error("the repository is damaged: {0}")]
     Damaged(String),
     /// The repository's storage has no space left.
     #[error("the repository is full: {0}")]

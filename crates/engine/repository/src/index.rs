@@ -1,6 +1,6 @@
 //! Finds blobs in packs, and reads them with few requests.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::num::NonZeroU32;
 
 use parking_lot::Mutex;
@@ -26,6 +26,15 @@ pub(crate) struct IndexFile {
 pub(crate) struct PackRecord {
     pub(crate) id: Hash,
     pub(crate) blobs: Vec<BlobRecord>,
+}
+
+impl PackRecord {
+    /// Where the blobs end. An intact pack is longer, because its header follows them.
+    pub(crate) fn blobs_end(&self) -> Option<u64> {
+        let ends = self.blobs.iter();
+        ends.map(|it| u64::from(it.offset) + u64::from(it.length))
+            .max()
+    }
 }
 
 #[derive(Serialize, Deserialize)]
@@ -66,31 +75,45 @@ pub(crate) struct BlobRequest {
 
 type BlobVisitor<'a> = &'a (dyn Fn(&BlobRequest, &[u8]) -> Result<()> + Sync);
 
+type Blobs = HashMap<(BlobType, Hash), BlobLocation>;
+
+#[derive(Default)]
 pub(crate) struct Index {
     packs: Vec<Hash>,
-    blobs: HashMap<(BlobType, Hash), BlobLocation>,
+    blobs: Blobs,
+    /// The blobs of damaged packs, most of which may still be readable.
+    suspect: Blobs,
+    /// The packs that were known to be damaged when the index was loaded.
+    pub(crate) damaged: HashSet<Hash>,
+    /// The size of each indexed pack that exists.
+    pub(crate) sizes: HashMap<Hash, u64>,
+    /// Whether an index file lists a pack that is missing or truncated.
+    pub(crate) has_lost_packs: bool,
+    /// Describes each index file that could not be read.
+    pub(crate) problems: Vec<String>,
 }
 
 impl Index {
-    /// Leaves out corrupt index files and missing or truncated packs. A backup then stores their
-    /// blobs again, and a restore fails only if it needs one.
+    /// Leaves out corrupt index files and missing, truncated or damaged packs. A backup then stores
+    /// their blobs again, and a restore fails only if it needs one.
     pub(crate) fn load(repository: &Repository) -> Result<Self> {
         let files = repository.storage.list_ids("index")?;
         let sizes: HashMap<_, _> = repository.storage.list_ids("data")?.into_iter().collect();
         let index = Mutex::new(Self {
-            packs: Vec::new(),
-            blobs: HashMap::new(),
+            damaged: repository.damaged_packs()?,
+            ..Self::default()
         });
         parallel::share(files.len(), &|jobs| {
             for job in jobs {
                 let file: IndexFile = match repository.load("index", files[job].0) {
-                    Err(Error::Damaged(_)) => continue,
+                    Err(Error::Damaged(problem)) => {
+                        index.lock().problems.push(problem);
+                        continue;
+                    }
                     loaded => loaded?.unwrap_or_default(),
                 };
                 for pack in &file.packs {
-                    index
-                        .lock()
-                        .insert(pack, sizes.get(&pack.id).copied().unwrap_or(0));
+                    index.lock().insert(pack, sizes.get(&pack.id).copied());
                 }
             }
             Ok(())
@@ -98,7 +121,13 @@ impl Index {
         Ok(index.into_inner())
     }
 
-    fn insert(&mut self, pack: &PackRecord, size: u64) {
+    fn insert(&mut self, pack: &PackRecord, size: Option<u64>) {
+        let is_lost = size <= pack.blobs_end();
+        self.has_lost_packs |= is_lost;
+        let blobs = match is_lost || self.damaged.contains(&pack.id) {
+            true => &mut self.suspect,
+            false => &mut self.blobs,
+        };
         for blob in &pack.blobs {
             let location = BlobLocation {
                 pack: self.packs.len() as u32,
@@ -106,18 +135,41 @@ impl Index {
                 end: blob.offset.saturating_add(blob.length),
                 uncompressed_length: blob.uncompressed_length,
             };
-            if u64::from(location.end) < size {
-                self.blobs.insert((blob.kind, blob.id), location);
+            if Some(u64::from(location.end)) < size {
+                blobs.insert((blob.kind, blob.id), location);
             }
         }
+        self.sizes.extend(size.map(|size| (pack.id, size)));
         self.packs.push(pack.id);
+    }
+
+    /// Falls back on damaged packs for the blobs that have no other copy. Only for reading.
+    pub(crate) fn with_suspect_blobs(mut self) -> Self {
+        for (key, location) in self.suspect.drain() {
+            self.blobs.entry(key).or_insert(location);
+        }
+        self
+    }
+
+    /// The blobs that only damaged packs have.
+    pub(crate) fn endangered(&self) -> impl Iterator<Item = (BlobType, Hash, BlobLocation)> {
+        let only_copies = self
+            .suspect
+            .iter()
+            .filter(|it| !self.blobs.contains_key(it.0));
+        only_copies.map(|(&(kind, id), &location)| (kind, id, location))
     }
 
     pub(crate) fn find(&self, kind: BlobType, id: Hash) -> Option<BlobLocation> {
         self.blobs.get(&(kind, id)).copied()
     }
 
-    /// Reads and verifies blobs in pack order, and visits them on several threads.
+    pub(crate) fn pack_at(&self, location: BlobLocation) -> Hash {
+        self.packs[location.pack as usize]
+    }
+
+    /// Reads and verifies blobs in pack order, and visits them on several threads. A pack that
+    /// fails is marked as damaged.
     pub(crate) fn read(
         &self,
         repository: &Repository,
@@ -131,12 +183,20 @@ impl Index {
             let mut buffer = Vec::new();
             for batch in jobs.map(|job| batches[job]) {
                 let (first, last) = (batch[0].location, batch[batch.len() - 1].location);
-                let path = self.packs[first.pack as usize].path_in("data");
-                let corrupt = || damaged(format!("{path} is corrupt"));
-                let mut bytes =
-                    repository
-                        .storage
-                        .read_range(&path, first.offset, last.end - first.offset)?;
+                let pack = self.pack_at(first);
+                let path = pack.path_in("data");
+                let mark = |error: Error| {
+                    if matches!(error, Error::Damaged(_)) && !self.damaged.contains(&pack) {
+                        // A reader may lack the right to write. The next check marks the pack then.
+                        let _ = repository.mark_damaged(pack);
+                    }
+                    error
+                };
+                let corrupt = || mark(damaged(format!("{path} is corrupt")));
+                let mut bytes = repository
+                    .storage
+                    .read_range(&path, first.offset, last.end - first.offset)
+                    .map_err(mark)?;
                 for same in batch.chunk_by(|a, b| a.id == b.id) {
                     let blob = same[0].location;
                     let range =

@@ -1,4 +1,4 @@
-//! Creates repositories and exchanges a passphrase for the master key.
+//! Creates repositories, exchanges a passphrase for the master key, and changes the passphrase.
 
 use std::fmt;
 use std::sync::OnceLock;
@@ -8,6 +8,7 @@ use std::time::Duration;
 use rustic_core::{ConfigOptions, Credentials, FileType, Id, KeyOptions, repofile};
 
 use crate::backend::with_rustic;
+use crate::cipher::Hash;
 use crate::error::{Error, Result, damaged, local};
 use crate::packer::PACK_BYTES;
 use crate::storage::Storage;
@@ -68,6 +69,31 @@ pub fn unlock(storage: &Storage, passphrase: &str, create: bool) -> Result<Maste
         sleep(Duration::from_millis((Id::random().as_u32() % 500).into()));
     }
     Err(being_created())
+}
+
+/// Lets `new` open the repository too. Does nothing if it already does.
+pub fn add_passphrase(storage: &Storage, old: &str, new: &str) -> Result<()> {
+    match unlock(storage, new, false) {
+        Err(Error::WrongPassphrase) => {}
+        opened => return opened.map(drop),
+    }
+    with_rustic(storage, Box::new(|_, _| Ok(())), |repository| {
+        let repository = repository.open(&Credentials::Password(old.to_owned()))?;
+        repository.add_key(new, &KeyOptions::default()).map(drop)
+    })
+}
+
+/// Deletes every key file but the one that `passphrase` opens.
+pub fn remove_other_passphrases(storage: &Storage, passphrase: &str) -> Result<()> {
+    let keys = storage.list_ids("keys")?;
+    let kept = with_rustic(storage, Box::new(|_, _| Ok(())), |repository| {
+        let repository = repository.open(&Credentials::Password(passphrase.to_owned()))?;
+        Ok(*repository.key_id())
+    })?;
+    let kept = Hash::from_id(&*kept.ok_or(Error::WrongPassphrase)?);
+    keys.iter()
+        .filter(|(id, _)| *id != kept)
+        .try_for_each(|(id, _)| storage.remove(&id.path_in("keys")))
 }
 
 fn being_created() -> Error {

@@ -8,8 +8,10 @@
 
 mod backend;
 mod backup;
+mod check;
 mod chunker;
 mod cipher;
+mod damage;
 mod error;
 mod index;
 mod keys;
@@ -25,8 +27,9 @@ mod storage;
 mod trees;
 
 pub use backup::{Backup, Freezer, NoFreeze, Source};
+pub use check::{CheckReport, CheckScope, SnapshotHealth};
 pub use error::{Error, Result};
-pub use keys::{MasterKey, unlock};
+pub use keys::{MasterKey, add_passphrase, remove_other_passphrases, unlock};
 pub use repository::{Progress, Repository};
 pub use snapshots::{Labels, Snapshot};
 pub use storage::{Storage, serve};

@@ -17,6 +17,7 @@ impl Repository {
         for (name, _) in before.iter().filter(|(name, _)| name.ends_with(".tmp")) {
             self.storage.remove(&format!("data/{name}"))?;
         }
+        self.drop_bad_packs(&lock)?;
         // The limit on repacking bounds how long backups wait for the lock.
         match self.prune_locked(&lock, 25) {
             Err(Error::Full(_)) => self.prune_locked(&lock, 0)?,

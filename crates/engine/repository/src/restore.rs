@@ -118,7 +118,7 @@ impl Repository {
             .ok_or_else(unknown)?;
         // A full or read-only repository must stay restorable. At worst, a prune fails the restore.
         let _lock = Lock::acquire(self, LockMode::Shared).ok();
-        let index = Index::load(self)?;
+        let index = Index::load(self)?.with_suspect_blobs();
         let entries = Mutex::new(Vec::new());
         if !trees::read(self, &index, snapshot.tree, &|entry, chunks| {
             entries.lock().push((entry, chunks))

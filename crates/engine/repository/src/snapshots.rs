@@ -131,6 +131,16 @@ impl Repository {
         Ok((snapshots, warnings.into_inner()))
     }
 
+    /// The top tree of every snapshot, whichever program wrote it.
+    pub(crate) fn snapshot_trees(&self) -> Result<Vec<Hash>> {
+        let mut trees = Vec::new();
+        for (id, _) in self.storage.list_ids("snapshots")? {
+            let file: Option<SnapshotFile> = self.load("snapshots", id)?;
+            trees.extend(file.map(|it| Hash::from_id(&it.tree)));
+        }
+        Ok(trees)
+    }
+
     pub(crate) fn snapshot(&self, id: Hash) -> Result<Option<Snapshot>> {
         Ok(self
             .load("snapshots", id)?

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "test helpers")]
 
 mod backups;
+mod checks;
 mod failures;
 mod fixture;
 mod retention;

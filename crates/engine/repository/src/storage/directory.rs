@@ -6,9 +6,10 @@ use std::os::unix::fs::{DirBuilderExt, FileExt};
 use std::path::{Component, Path, PathBuf};
 
 use prism_fs::{AtomicWrite, if_found};
+use rustix::io::Errno;
 
 use super::{FileStore, Listing};
-use crate::error::{Error, Result};
+use crate::error::{Error, Result, damaged};
 
 /// Space that packs leave free, because pruning a full repository must write a lock and an index.
 const RESERVED_BYTES: u64 = 64 << 20;
@@ -36,6 +37,11 @@ impl Directory {
     }
 }
 
+/// A bad sector, or a checksum that the file system has found to be wrong.
+fn is_media_error(error: &io::Error) -> bool {
+    Errno::from_io_error(error).is_some_and(|errno| [Errno::IO, Errno::BADMSG].contains(&errno))
+}
+
 fn parent(path: &Path) -> &Path {
     path.parent()
         .filter(|dir| !dir.as_os_str().is_empty())
@@ -57,7 +63,7 @@ fn check_space(dir: &Path, bytes: u64) -> io::Result<()> {
     let free = space.f_bavail.saturating_mul(space.f_frsize);
     // Some FUSE file systems report no size.
     match total > 0 && free < bytes + RESERVED_BYTES.min(total / 20) {
-        true => Err(rustix::io::Errno::NOSPC.into()),
+        true => Err(Errno::NOSPC.into()),
         false => Ok(()),
     }
 }
@@ -83,15 +89,19 @@ impl FileStore for Directory {
     }
 
     fn read(&self, path: &str, offset: u32, length: u32) -> Result<Option<Vec<u8>>> {
-        self.with_path(path, |path| {
-            let Some(file) = if_found(File::open(path))? else {
-                return Ok(None);
+        self.with_path(path, |full_path| {
+            let Some(file) = if_found(File::open(full_path))? else {
+                return Ok(Ok(None));
             };
             let available = file.metadata()?.len().saturating_sub(offset.into());
             let mut bytes = vec![0; available.min(length.into()) as usize];
-            file.read_exact_at(&mut bytes, offset.into())?;
-            Ok(Some(bytes))
-        })
+            match file.read_exact_at(&mut bytes, offset.into()) {
+                Err(error) if is_media_error(&error) => {
+                    Ok(Err(damaged(format!("{path} is unreadable: {error}"))))
+                }
+                read => read.map(|()| Ok(Some(bytes))),
+            }
+        })?
     }
 
     fn write(&self, path: &str, bytes: &[u8]) -> Result<()> {

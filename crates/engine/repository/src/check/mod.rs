@@ -1,0 +1,138 @@
+//! Rereads a repository, repairs what it can, and finds the snapshots that cannot be restored.
+
+mod health;
+mod read_times;
+
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::SystemTime;
+
+use parking_lot::Mutex;
+
+use crate::cipher::Hash;
+use crate::error::{Error, Result, damaged};
+use crate::index::Index;
+use crate::lock::{Lock, LockMode};
+use crate::{Progress, Repository, Snapshot, parallel};
+pub use health::SnapshotHealth;
+use read_times::ReadTimes;
+
+/// The packs that a check reads. Every check also reads the index, the snapshots and their trees.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CheckScope {
+    /// Only the packs that are marked as damaged.
+    Damaged,
+    /// Also one day's share, so that daily checks read every pack within a month.
+    Share,
+    /// Every pack.
+    All,
+}
+
+/// The findings of a check.
+#[derive(Debug)]
+pub struct CheckReport {
+    /// Every readable snapshot of Prism, oldest first.
+    pub snapshots: Vec<(Snapshot, SnapshotHealth)>,
+    /// The paths of the damaged packs.
+    pub damaged_packs: Vec<String>,
+    /// Describes damage to other files, and repairs that failed.
+    pub problems: Vec<String>,
+    /// The size of the packs that were read.
+    pub bytes: u64,
+}
+
+impl Repository {
+    /// Checks the repository. It may run beside backups and restores.
+    pub fn check(
+        &self,
+        scope: CheckScope,
+        now: SystemTime,
+        progress: &Progress,
+    ) -> Result<CheckReport> {
+        // A full or read-only repository can still be read. The writes below report that problem.
+        let _lock = Lock::acquire(self, LockMode::Shared).ok();
+        // Snapshots come first, because a backup writes its index before them.
+        let (snapshots, mut problems) = self.list_with_damage()?;
+        problems.extend(self.check_keys()?);
+        let mut index = Index::load(self)?;
+        let mut times = ReadTimes::load(self, &index.sizes, now)?;
+        let mut packs = times.select(scope, &index.sizes);
+        packs.retain(|it| !index.damaged.contains(it));
+        packs.extend(
+            index
+                .damaged
+                .iter()
+                .filter(|it| index.sizes.contains_key(it)),
+        );
+        let bad = self.read_packs(&index, &packs, progress)?;
+        for pack in &packs {
+            times.record(*pack, !bad.contains(pack));
+            match (bad.contains(pack), index.damaged.contains(pack)) {
+                (true, false) => self.mark_damaged(*pack).map_err(|error| {
+                    damaged(format!("{} is corrupt, and {error}", pack.path_in("data")))
+                })?,
+                // Someone has put a good copy back, or the first read was a passing fault.
+                (false, true) => self.unmark_damaged(*pack)?,
+                _ => {}
+            }
+        }
+        let trees = Vec::from_iter(snapshots.iter().map(|it| it.tree));
+        let health = loop {
+            if !bad.is_empty() || !index.damaged.is_empty() || index.has_lost_packs {
+                index = Index::load(self)?;
+                let failure = self.salvage(&index).err();
+                problems.extend(failure.map(|it| format!("cannot store data again: {it}")));
+                index = Index::load(self)?;
+            }
+            match self.tree_health(&index, &trees, &|pack| times.last_read(pack)) {
+                // Reading a tree has marked another pack.
+                Err(Error::Damaged(_)) if !self.damaged_packs()?.is_subset(&index.damaged) => {
+                    index.damaged = self.damaged_packs()?;
+                }
+                health => break health?,
+            }
+        };
+        let failure = times.save(self).err();
+        problems.extend(failure.map(|it| format!("cannot record the check: {it}")));
+        problems.append(&mut index.problems);
+        problems.dedup();
+        Ok(CheckReport {
+            snapshots: snapshots.into_iter().zip(health).collect(),
+            damaged_packs: index.damaged.iter().map(|it| it.path_in("data")).collect(),
+            problems,
+            bytes: progress.done.load(Relaxed),
+        })
+    }
+
+    /// Servers cache the master key, so backups would not notice that it can no longer be derived.
+    fn check_keys(&self) -> Result<Vec<String>> {
+        let keys = self.storage.list_ids("keys")?;
+        let mut problems =
+            Vec::from_iter(keys.is_empty().then(|| "its key file is missing".into()));
+        for (id, _) in keys {
+            match self.storage.read_verified("keys", id) {
+                Err(Error::Damaged(problem)) => problems.push(problem),
+                other => drop(other?),
+            }
+        }
+        Ok(problems)
+    }
+
+    /// Returns the packs whose contents do not match their names.
+    fn read_packs(&self, index: &Index, packs: &[Hash], progress: &Progress) -> Result<Vec<Hash>> {
+        let total = packs.iter().map(|it| index.sizes[it]).sum();
+        progress.total.fetch_add(total, Relaxed);
+        let bad = Mutex::new(Vec::new());
+        parallel::share(packs.len(), &|jobs| {
+            for pack in jobs.map(|job| packs[job]) {
+                match self.storage.read_verified("data", pack) {
+                    Ok(Some(_)) => {}
+                    Ok(None) | Err(Error::Damaged(_)) => bad.lock().push(pack),
+                    Err(error) => return Err(error),
+                }
+                progress.done.fetch_add(index.sizes[&pack], Relaxed);
+            }
+            Ok(())
+        })?;
+        Ok(bad.into_inner())
+    }
+}

@@ -118,6 +118,8 @@ wire! {
         pub users: Option<Vec<String>>,
         /// Backups of a managed volume.
         pub backup: Option<crate::BackupHealth>,
+        /// Whether a lost volume's node still has older files, as after a return to a disk snapshot.
+        pub rolled_back: Option<bool>,
         /// Why the volume is lost or replaced, and what to do.
         pub message: Option<String>,
     }

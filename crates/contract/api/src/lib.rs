@@ -141,7 +141,7 @@ pub use user::{
 };
 pub use volume_backups::{
     BUCKET_VARIABLES, BackupHealth, BackupScheduleBody, BackupScheduleView, BackupView,
-    RepositoryBody, RepositoryView,
+    PassphraseBody, RepositoryBody, RepositoryCheckView, RepositoryView,
 };
 pub use volume_operations::{
     NodeDataOperations, OperationStatus, VolumeBackupBody, VolumeDestination, VolumeImportBody,

@@ -37,6 +37,36 @@ wire! {
         pub is_default: bool,
         /// Time at which it was added.
         pub created: TimeMs,
+        /// Its checks. Shown only to callers who may start one.
+        pub check: Option<RepositoryCheckView>,
+    }
+
+    /// Request to change a repository's passphrase.
+    #[request]
+    #[derive(Default)]
+    pub struct PassphraseBody {
+        /// The new passphrase. It is never returned.
+        pub passphrase: String,
+    }
+
+    /// The progress and findings of a repository's checks.
+    pub struct RepositoryCheckView {
+        /// Whether a requested check has yet to finish.
+        pub pending: bool,
+        /// The backups that are being read, such as `namespace default`.
+        pub phase: Option<String>,
+        /// Bytes read in this phase, or else by the latest checks.
+        pub bytes: u64,
+        /// Bytes to read in this phase.
+        pub total_bytes: Option<u64>,
+        /// Time since which the backups of every namespace have had a check.
+        pub checked: Option<TimeMs>,
+        /// Number of corrupt data files. Their data may have been stored again.
+        pub damaged_files: u64,
+        /// Number of backups that cannot be restored.
+        pub damaged_backups: u64,
+        /// Other damage, and checks that failed.
+        pub problems: Vec<String>,
     }
 
     /// A complete backup.
@@ -59,6 +89,14 @@ wire! {
         pub earlier_volume: bool,
         /// Whether its repository's node is gone, or it has not been found at a new node or location.
         pub repository_lost: bool,
+        /// Orders a volume's backups, whatever the clocks said. Absent for those of earlier versions.
+        pub generation: Option<u64>,
+        /// All its data has been read back since this time.
+        pub verified: Option<TimeMs>,
+        /// Whether some of its data is missing or corrupt.
+        pub damaged: Option<bool>,
+        /// Whether retention keeps it because the next backup was much smaller.
+        pub before_shrink: Option<bool>,
     }
 
     /// The state of a volume's backups.
@@ -69,11 +107,13 @@ wire! {
         pub next: Option<TimeMs>,
         /// Whether a scheduled backup is late.
         pub overdue: bool,
+        /// Time since which all data of one of the backups has been read back.
+        pub verified: Option<TimeMs>,
         /// Why the latest attempt failed.
         pub error: Option<String>,
     }
 
-    /// Request to schedule backups. Without any `keep` field, they default to 7, 7, 4 and 6.
+    /// Request to schedule backups. Without any `keep` field, they default to 7, 24, 7, 4 and 6.
     #[request]
     #[derive(Default)]
     pub struct BackupScheduleBody {
@@ -87,6 +127,8 @@ wire! {
         pub repository: Option<String>,
         /// Keep this many of the newest backups.
         pub keep: Option<u32>,
+        /// Keep the last backup of this many hours.
+        pub keep_hourly: Option<u32>,
         /// Keep the last backup of this many days.
         pub keep_daily: Option<u32>,
         /// Keep the last backup of this many weeks.
@@ -117,6 +159,8 @@ wire! {
         pub time_zone: Option<String>,
         /// Number of newest backups kept.
         pub keep: u32,
+        /// Number of hourly backups kept.
+        pub keep_hourly: Option<u32>,
         /// Number of daily backups kept.
         pub keep_daily: u32,
         /// Number of weekly backups kept.
@@ -151,6 +195,7 @@ impl BackupScheduleView {
     pub fn retention(&self) -> String {
         let rules = [
             (self.keep, "newest"),
+            (self.keep_hourly.unwrap_or(0), "hourly"),
             (self.keep_daily, "daily"),
             (self.keep_weekly, "weekly"),
             (self.keep_monthly, "monthly"),

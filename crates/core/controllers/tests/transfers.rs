@@ -69,6 +69,10 @@ fn backed_up(subjects: &[DataSubject]) -> TestCluster {
         is_final: false,
         is_on_demand: false,
         terms: None,
+        generation: 0,
+        volume_generation: None,
+        is_before_shrink: false,
+        integrity: Default::default(),
     }));
     c.run(BackupCommand::AddBackups(backups).into());
     c

@@ -73,10 +73,11 @@ pub use apps::change::AppChange;
 pub use apps::command::{AppCommand, AppRequest};
 pub use apps::record::AppRecord;
 pub use backups::{
-    BackupAttempt, BackupChange, BackupCommand, BackupKey, BackupPolicy, BackupRecord,
-    BackupRetention, BackupScope, BackupStatus, BackupTiming, CATALOG_BATCH_MAX, DataSubject,
-    OperationKind, OperationOutcome, OperationRecord, OperationRequest, OperationState,
-    RepositoryLocation, RepositoryRecord, RestorePoint, RetentionTerms,
+    BackupAttempt, BackupChange, BackupCommand, BackupIntegrity, BackupKey, BackupPolicy,
+    BackupRecord, BackupRetention, BackupScope, BackupStatus, BackupTiming, CATALOG_BATCH_MAX,
+    CheckFindings, CheckKind, DataSubject, OperationKind, OperationOutcome, OperationRecord,
+    OperationRequest, OperationState, PartCheck, RepositoryLocation, RepositoryRecord,
+    RestorePoint, RetentionTerms,
 };
 pub use builds::{
     BuildChange, BuildCommand, BuildRecord, BuildReport, BuildSummary, NewBuild, build_log_key,

@@ -35,6 +35,9 @@ pub struct NodeOffers {
     /// The generation of each managed volume that was moved, restored or imported.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub volume_generations: BTreeMap<String, u64>,
+    /// The generation of the latest backup that was started from each managed volume's files.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub backup_generations: BTreeMap<String, u64>,
     /// The guards that the node has stored and enforces.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub data_guards: DataGuards,
@@ -101,6 +104,7 @@ impl Default for NodeOffers {
             managed_volumes: BTreeMap::new(),
             replaced_volumes: BTreeSet::new(),
             volume_generations: BTreeMap::new(),
+            backup_generations: BTreeMap::new(),
             data_guards: DataGuards::new(),
             volumes_in_cache: false,
             devices: BTreeMap::new(),

@@ -4,9 +4,10 @@ use prism_protocol::data_tasks::{BackupRequest, BackupSource, DataTaskSpec, Dump
 use prism_state::{OperationOutcome, State};
 use prism_types::{Millis, Name, NodeId, Reason, Rejection};
 
-use crate::Operation;
 use crate::data::{DataSource, locate};
+use crate::generations::{self, Generation};
 use crate::metadata::{SnapshotMetadata, catalog_entry};
+use crate::{Operation, RepositoryPart};
 
 /// Limits a snapshot's metadata. Each final backup names the ones before it.
 const FINAL_BACKUPS_MAX: usize = 16;
@@ -60,9 +61,8 @@ pub(crate) async fn write(
         .read(State::cluster)
         .await
         .unwrap_or_default();
-    let describe =
-        |state: &State| Vec::from_iter(sources.into_iter().map(|it| with_metadata(state, op, it)));
-    let sources = service.control.read(describe).await;
+    let part = (repository.clone(), record.namespace());
+    let sources = describe(op, &part, node, sources).await?;
     let request = BackupRequest {
         cluster: cluster.to_string(),
         sources,
@@ -74,7 +74,6 @@ pub(crate) async fn write(
     let outcome = op
         .run_task(node, DataTaskSpec::Backup(access, request))
         .await?;
-    let part = (repository.clone(), record.namespace());
     let backups = Vec::from_iter(
         outcome
             .backups
@@ -91,6 +90,18 @@ pub(crate) async fn write(
             "the node did not report one snapshot for each volume",
         ));
     }
+    let compare = |state: &State| {
+        // These backups may have stored the data that the previous ones had lost.
+        let mut previous = record
+            .subjects
+            .iter()
+            .filter_map(|it| state.backups_of(it).last());
+        if previous.any(|it| it.integrity.is_damaged) {
+            service.suspect.lock().insert(part.clone());
+        }
+        Vec::from_iter(backups.iter().filter_map(|it| state.shrink_warning(it)))
+    };
+    let warnings = [outcome.warnings, service.control.read(compare).await].concat();
     Ok(OperationOutcome {
         bytes: backups
             .iter()
@@ -103,12 +114,33 @@ pub(crate) async fn write(
             .fold(0, u64::saturating_add),
         backups,
         pause: outcome.frozen,
-        warnings: outcome.warnings,
+        warnings,
         ..OperationOutcome::default()
     })
 }
 
-fn with_metadata(state: &State, op: &Operation, source: DataSource) -> BackupSource {
+async fn describe(
+    op: &Operation,
+    part: &RepositoryPart,
+    node: NodeId,
+    sources: Vec<DataSource>,
+) -> Result<Vec<BackupSource>, Rejection> {
+    Box::pin(generations::list_once(&op.service, part)).await?;
+    let mut described = Vec::new();
+    for source in sources {
+        let generation = generations::advance(op, node, &source.subject).await?;
+        let add = |state: &State| with_metadata(state, op, source, generation);
+        described.push(op.service.control.read(add).await);
+    }
+    Ok(described)
+}
+
+fn with_metadata(
+    state: &State,
+    op: &Operation,
+    source: DataSource,
+    generation: Generation,
+) -> BackupSource {
     let finals = state
         .backups_of(&source.subject)
         .iter()
@@ -125,6 +157,8 @@ fn with_metadata(state: &State, op: &Operation, source: DataSource) -> BackupSou
         operation: op.record.id,
         time: op.record.started.unwrap_or(op.record.created),
         size_limit: source.size_limit.0,
+        generation: generation.backup,
+        volume_generation: generation.volume,
         final_backups: finals
             .map(|it| it.operation)
             .take(FINAL_BACKUPS_MAX)

@@ -7,13 +7,14 @@ use parking_lot::Mutex;
 use prism_control::Control;
 use prism_gateway::backups::{
     ArchiveStream, BackupFuture, BackupService, OperationProgress, RepositoryCredentials,
+    SettingsWriter,
 };
 use prism_spawn::boxed;
 use prism_state::{BackupCommand, BackupRecord};
 use prism_types::{Id, Name};
 use tokio_util::sync::CancellationToken;
 
-use crate::{Backups, archive, catalog, moves, pruning, repository, runner, schedule};
+use crate::{Backups, archive, catalog, checks, moves, pruning, repository, runner, schedule};
 
 /// Creates a leader's service, for [`prism_gateway::GatewayConfig::backups`].
 pub fn backup_service(control: Control) -> Arc<dyn BackupService> {
@@ -26,6 +27,9 @@ pub fn backup_service(control: Control) -> Arc<dyn BackupService> {
         clients: Mutex::default(),
         written: Mutex::default(),
         deleted: Mutex::default(),
+        listed: Mutex::default(),
+        suspect: Mutex::default(),
+        checking: Mutex::default(),
     })
 }
 
@@ -38,6 +42,7 @@ impl BackupService for Backups {
                 boxed(schedule::watch(self.clone())),
                 boxed(catalog::watch(self.clone())),
                 boxed(pruning::watch(self.clone())),
+                boxed(checks::watch(self.clone())),
                 boxed(moves::watch(self.clone())),
             ];
             join_all(loops).await;
@@ -51,6 +56,22 @@ impl BackupService for Backups {
         credentials: RepositoryCredentials,
     ) -> BackupFuture<'a, BackupCommand> {
         Box::pin(repository::prepare(self, name, location, credentials))
+    }
+
+    fn change_passphrase<'a>(
+        &'a self,
+        name: &'a Name,
+        passphrase: String,
+        store: SettingsWriter<'a>,
+    ) -> BackupFuture<'a, ()> {
+        Box::pin(repository::passphrase::change(
+            self, name, passphrase, store,
+        ))
+    }
+
+    fn check_progress(&self, repository: &Name) -> Option<OperationProgress> {
+        let (name, progress) = self.checking.lock().clone()?;
+        (name == *repository).then_some(progress)
     }
 
     fn read_catalog<'a>(&'a self, repository: &'a Name) -> BackupFuture<'a, ()> {

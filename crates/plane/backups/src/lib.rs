@@ -8,9 +8,11 @@
 mod archive;
 mod backup;
 mod catalog;
+mod checks;
 mod cluster;
 mod data;
 mod gateway;
+mod generations;
 mod metadata;
 mod moves;
 mod operation;
@@ -57,6 +59,12 @@ struct Backups {
     written: Mutex<BTreeSet<RepositoryPart>>,
     /// The parts to prune, because a user has deleted a backup.
     deleted: Mutex<BTreeSet<RepositoryPart>>,
+    /// The parts that this leader has compared with the catalog.
+    listed: Mutex<BTreeSet<RepositoryPart>>,
+    /// The parts in which an operation may have met or repaired damage.
+    suspect: Mutex<BTreeSet<RepositoryPart>>,
+    /// The repository that is being checked.
+    checking: Mutex<Option<(Name, OperationProgress)>>,
 }
 
 prism_types::opaque_debug!(Backups);

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use prism_protocol::data_tasks::BackupInfo;
-use prism_state::{BackupKey, BackupRecord, DataSubject, RetentionTerms};
+use prism_state::{BackupIntegrity, BackupKey, BackupRecord, DataSubject, RetentionTerms};
 use prism_types::{Bytes, Id, TimeMs};
 use serde::{Deserialize, Serialize};
 
@@ -20,6 +20,10 @@ pub(crate) struct SnapshotMetadata {
     pub is_on_demand: bool,
     #[serde(default)]
     pub terms: Option<Box<RetentionTerms>>,
+    #[serde(default)]
+    pub generation: u64,
+    #[serde(default)]
+    pub volume_generation: Option<u64>,
     /// The operations that wrote the subject's final backups, which retention must keep.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub final_backups: Vec<Id>,
@@ -51,6 +55,10 @@ pub(crate) fn catalog_entry(
         is_final: false,
         is_on_demand: metadata.is_on_demand,
         terms: metadata.terms,
+        generation: metadata.generation,
+        volume_generation: metadata.volume_generation,
+        is_before_shrink: false,
+        integrity: BackupIntegrity::default(),
     })
 }
 
@@ -71,7 +79,7 @@ pub(crate) fn catalog_entries(
     for entry in &mut entries {
         entry.is_final = finals.contains(&(entry.operation, entry.key.subject.clone()));
     }
-    entries.sort_by_key(|it| std::cmp::Reverse(it.time));
+    entries.sort_by_key(|it| std::cmp::Reverse(it.position()));
     entries
 }
 

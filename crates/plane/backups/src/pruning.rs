@@ -10,7 +10,7 @@ use prism_state::{BackupCommand, BackupKey, BackupRecord, State};
 use prism_types::{ConditionKey, ConditionKind, Id, Rejection, TimeMs};
 use tokio::time::Instant;
 
-use crate::{Backups, RepositoryPart, catalog};
+use crate::{Backups, RepositoryPart, catalog, checks};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 const RETRY_PAUSE: Duration = Duration::from_secs(60);
@@ -86,7 +86,8 @@ async fn maintain(
         }
         status.is_written = false;
     }
-    if status.needs_prune() && !control.read(|state| is_in_use(state, part)).await {
+    let must_wait = |state: &State| is_in_use(state, part) || checks::has_damage(state, part);
+    if status.needs_prune() && !control.read(must_wait).await {
         forget(service, part, None, Vec::new(), true).await?;
         (status.has_garbage, status.pruned) = (false, Some(Instant::now()));
     }
@@ -94,7 +95,7 @@ async fn maintain(
 }
 
 /// Older backups belong to an earlier namespace with the same name. `None` if the part was removed.
-fn start_time(state: &State, (name, namespace): &RepositoryPart) -> Option<TimeMs> {
+pub(crate) fn start_time(state: &State, (name, namespace): &RepositoryPart) -> Option<TimeMs> {
     state.repository(name)?;
     match namespace {
         Some(namespace) => Some(state.namespace(namespace)?.created),

@@ -1,5 +1,7 @@
 //! Opens repositories. The passphrase goes only to servers; other nodes get one part's master key.
 
+pub(crate) mod passphrase;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -158,7 +160,12 @@ impl Backups {
                 namespace,
                 ..root.clone()
             };
-            let _opening = session.opening.lock().await;
+            let opening = session.opening.lock().await;
+            // The passphrase may have changed during the wait, and a new part must not get the old one.
+            if !Arc::ptr_eq(&session, &self.session(name).await?) {
+                drop(opening);
+                return self.access(name, part.namespace, create).await;
+            }
             if let Some((_, key)) = self.verified.lock().take_if(|it| it.0 == root) {
                 session.keys.lock().insert(None, key);
             }

@@ -92,6 +92,14 @@ async fn run(op: Operation, cancel: CancellationToken) {
             return;
         }
         tracing::warn!(operation = %record.id, %error, "the {} did not complete", record.describe());
+        // Damage has this reason. If the cause was another, the check finds nothing.
+        if error.reason == Reason::Invalid {
+            let sources = record.kind.sources().iter().map(|it| &it.repository);
+            let parts = sources
+                .chain(target)
+                .map(|it| (it.clone(), record.namespace()));
+            service.suspect.lock().extend(parts);
+        }
         for source in record.kind.sources() {
             service.forget_key(&source.repository, &record.namespace());
         }

@@ -157,7 +157,7 @@ fn record_removals(
         let Some(volume) = state.volume_on(key, *node) else {
             return false;
         };
-        if volume.is_lost() {
+        if !volume.is_present() {
             lost.push(state.volume_loss(volume));
         } else if !volume.removing
             && state
@@ -166,7 +166,7 @@ fn record_removals(
         {
             copies.push((key.clone(), *node));
         }
-        !volume.is_lost()
+        volume.is_present()
     });
     let mut commands = Vec::new();
     if !lost.is_empty() {

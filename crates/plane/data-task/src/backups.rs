@@ -11,7 +11,10 @@ use prism_protocol::data_tasks::{
     RepositoryLocation,
 };
 use prism_protocol::{NodeError, RedactedBytes};
-use prism_repository::{Error, Labels, MasterKey, Repository, Snapshot, Source, Storage};
+use prism_repository::{
+    Error, Labels, MasterKey, Repository, Snapshot, Source, Storage, add_passphrase,
+    remove_other_passphrases,
+};
 use prism_types::{Name, Reason, Rejection, TimeMs};
 
 use crate::io_rejection;
@@ -39,8 +42,15 @@ pub(crate) fn run(
     }
     let access = plan.spec.repository().ok_or_else(incomplete_plan)?;
     let (root, part) = open_storage(plan, access, peer)?;
-    let secret = String::from_utf8(access.secret.0.to_vec())
-        .map_err(|_| Rejection::new(Reason::Invalid, "the passphrase is not valid UTF-8"))?;
+    let secret = text(&access.secret)?;
+    let changed = match &plan.spec {
+        DataTaskSpec::AddPassphrase(_, new) => Some(add_passphrase(&part, &secret, &text(new)?)),
+        DataTaskSpec::RemoveOtherPassphrases(_) => Some(remove_other_passphrases(&part, &secret)),
+        _ => None,
+    };
+    if let Some(result) = changed {
+        return result.map(|()| DataOutcome::default()).map_err(rejection);
+    }
     if let DataTaskSpec::OpenRepository { create, .. } = &plan.spec {
         let key = prism_repository::unlock(&part, &secret, *create).map_err(rejection)?;
         return Ok(DataOutcome {
@@ -54,6 +64,11 @@ pub(crate) fn run(
     }
     let repository = Repository::open(part, &MasterKey(secret)).map_err(rejection)?;
     run_in_repository(&repository, plan, link)
+}
+
+fn text(secret: &RedactedBytes) -> Result<String, NodeError> {
+    String::from_utf8(secret.0.to_vec())
+        .map_err(|_| Rejection::new(Reason::Invalid, "the passphrase is not valid UTF-8"))
 }
 
 fn run_in_repository(
@@ -71,6 +86,7 @@ fn run_in_repository(
             let restored = repository.restore(id, dir, &OwnerMap::current(), &link.progress);
             restored.map(|(snapshot, totals)| snapshot_outcome(vec![snapshot], totals.warnings()))
         }
+        (DataTaskSpec::Check(_, scope), _) => crate::checks::run(repository, *scope, link),
         (DataTaskSpec::List(_), _) => repository
             .list_with_damage()
             .map(|(all, warnings)| snapshot_outcome(all, warnings)),

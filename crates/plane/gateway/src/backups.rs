@@ -18,6 +18,9 @@ use crate::app::App;
 /// A call to the service.
 pub type BackupFuture<'a, T> = BoxFuture<'a, Result<T, Rejection>>;
 
+/// Proposes a repository's new settings on behalf of the caller.
+pub type SettingsWriter<'a> = Box<dyn FnOnce(BackupCommand) -> BackupFuture<'a, ()> + Send + 'a>;
+
 /// The bytes of a tar archive. An incomplete archive ends with an error.
 pub type ArchiveStream = BoxStream<'static, Result<Bytes, Rejection>>;
 
@@ -58,6 +61,17 @@ pub trait BackupService: std::fmt::Debug + Send + Sync {
         location: &'a str,
         credentials: RepositoryCredentials,
     ) -> BackupFuture<'a, BackupCommand>;
+
+    /// Adds a passphrase to every part of a repository, stores it, and removes all others.
+    fn change_passphrase<'a>(
+        &'a self,
+        name: &'a Name,
+        passphrase: String,
+        store: SettingsWriter<'a>,
+    ) -> BackupFuture<'a, ()>;
+
+    /// The progress of a repository's check, while it runs.
+    fn check_progress(&self, repository: &Name) -> Option<OperationProgress>;
 
     /// Updates the catalog from a stored repository's contents.
     fn read_catalog<'a>(&'a self, repository: &'a Name) -> BackupFuture<'a, ()>;

@@ -70,20 +70,14 @@ pub(crate) fn current(shared: &WorkerShared) -> NodeOffers {
     let gpus = u32::try_from(shared.gpus.all.len()).unwrap_or(u32::MAX);
     let mut kinds = shared.drivers.offered_kinds();
     kinds.retain(|kind| !shared.config.disabled_kinds.contains(kind));
-    let managed_volumes = volume_inventory::report(shared);
-    let generations = managed_volumes.keys().filter_map(|key| {
-        Some((
-            key.clone(),
-            crate::staging::volumes::generation(&shared.config, key)?,
-        ))
-    });
-    let volume_generations = generations.collect();
+    let (managed_volumes, generations) = volume_inventory::report(shared);
     let data_guards = shared.data_guards.current.lock().clone();
     let host_ports = shared.host_ports.lock().clone();
     NodeOffers {
         gpus: MilliGpu(gpus.saturating_mul(MilliGpu::ONE.0)),
         managed_volumes,
-        volume_generations,
+        volume_generations: generations.copies,
+        backup_generations: generations.backups,
         data_guards,
         volumes_in_cache: shared.config.cache_dir != shared.config.data_dir,
         kinds,

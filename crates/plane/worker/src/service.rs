@@ -23,6 +23,7 @@ use crate::data_tasks::{self, cluster_files};
 use crate::entered_tasks;
 use crate::instances::{ExecRecord, ExecutorInbox, base_command};
 use crate::session::{WorkerShared, now};
+use crate::staging::generations;
 
 mod changes;
 pub(crate) mod data;
@@ -376,8 +377,7 @@ impl NodeRpc for Service {
             Output { of, stream, offset, max, wait } => self.read_output(of, stream, offset, max, wait),
             FileRead { sandbox, path, offset, max } => self.file_read(sandbox, path, offset, max),
             FileWrite { sandbox, path, data, mode } => self.file_write(sandbox, path, data, mode),
-            OfferStream { stream } =>
-                std::future::ready(Ok(self.shared.data_requester.links().and_then(|it| it.offer(*stream)))),
+            OfferStream { stream } => std::future::ready(Ok(self.shared.data_requester.links().and_then(|it| it.offer(*stream)))),
             Conditions {} => std::future::ready(Ok(prism_telemetry::node_conditions().list())),
             LogList { owners, seen } => self.list_logs(owners, seen),
             LogSeek { range, filter, tail } =>
@@ -433,6 +433,7 @@ impl NodeRpc for Service {
             SurveyOwnFiles { id, groups } => self.survey_own_files(id, groups),
             CanInheritFiles { key, source } => self.can_inherit_files(key, source),
             InheritFiles { key, source, at, is_file } => self.inherit_files(key, source, at, is_file),
+            SetBackupGeneration { key, known, generation } => self.blocking(move |s| generations::set_for_backup(s, &key, known, generation)),
             DiscardCopy { copy } => self.blocking(move |s| data_tasks::discard(s, copy)),
         })
     }

@@ -58,6 +58,17 @@ fn a_cluster_restore_refuses_a_damaged_namespace() {
 }
 
 #[test]
+#[needs(restic)]
+fn a_check_finds_a_bad_sector_and_the_next_backup_repairs_it() {
+    run(AS_ROOT, "damaged-pack");
+}
+
+#[test]
+fn a_volume_from_a_disk_snapshot_is_held() {
+    run(AS_ROOT, "rolled-back");
+}
+
+#[test]
 fn a_paused_hook_does_not_run_until_its_schedule_is_set_again() {
     run(AS_ROOT, "hook-paused");
 }

@@ -6,8 +6,8 @@ use crate::route::{Param, ParamKind};
 use crate::row::{CURSOR, LIMIT, NAMESPACE, OFFSET, WAIT, delete, get, param, post, put};
 use crate::{
     BackupScheduleBody, BackupScheduleView, BackupView, DrainBody, NodeDataOperations, Page,
-    Replay, RepositoryBody, RepositoryView, Role, Untyped, VolumeBackupBody, VolumeDestination,
-    VolumeImportBody, VolumeOperationView, VolumeRestoreBody,
+    PassphraseBody, Replay, RepositoryBody, RepositoryView, Role, Untyped, VolumeBackupBody,
+    VolumeDestination, VolumeImportBody, VolumeOperationView, VolumeRestoreBody,
 };
 
 const VOLUME: Param = param(
@@ -38,6 +38,17 @@ declare_routes! {
     RepositoryRemove() = delete("/api/v1/repositories/{name}", Noun::Cluster)
         .role(Role::Admin);
 
+    /// Start reading all data of a repository. The list of repositories shows the result
+    RepositoryCheck() -> RepositoryView = post("/api/v1/repositories/{name}/check", Noun::Cluster)
+        .role(Role::Operator)
+        .query(&[])
+        .accepted();
+
+    /// Change a repository's passphrase
+    RepositoryPassphrase(PassphraseBody) = put("/api/v1/repositories/{name}/passphrase", Noun::Cluster)
+        .role(Role::Admin)
+        .replay(Replay::Cached);
+
     /// List backups, newest first
     BackupList() -> Page<BackupView> = get("/api/v1/backups", Noun::Volumes)
         .query(&[LIMIT, CURSOR, NAMESPACE, VOLUME, LATEST]);
@@ -52,6 +63,10 @@ declare_routes! {
     VolumeBackupDelete() = delete("/api/v1/volumes/{name}/backups/{backup}", Noun::Volumes)
         .role(Role::Operator)
         .replay(Replay::Cached);
+
+    /// Accept a volume's files after they have gone back in time or shrunk
+    VolumeAccept() = post("/api/v1/volumes/{name}/accept", Noun::Volumes)
+        .role(Role::Operator);
 
     /// Start restoring a volume from a backup
     VolumeRestore(VolumeRestoreBody) -> VolumeOperationView =

@@ -14,7 +14,8 @@ use serde::{Deserialize, Serialize};
 use crate::RedactedBytes;
 
 pub use repository::{
-    BackupInfo, BackupRequest, BackupSource, DumpHook, RepositoryAccess, RepositoryLocation,
+    BackupInfo, BackupRequest, BackupSource, CheckOutcome, CheckScope, CheckedSnapshot, DumpHook,
+    RepositoryAccess, RepositoryLocation,
 };
 pub use status::{DataOutcome, DataPhase, DataProgress, DataTaskStatus};
 
@@ -119,6 +120,13 @@ pub enum DataTaskSpec {
     Export(DataRef),
     /// Stages the tar archive in the input. Fails once its contents exceed the limit.
     Import(StagedCopy, Option<Bytes>),
+    /// Rereads and repairs a repository. Returns [`DataOutcome::check`], and describes other
+    /// problems as warnings. This and the next two tasks need a server with data format 5.
+    Check(RepositoryAccess, CheckScope),
+    /// Lets a second passphrase open the repository, whose secret is the present one.
+    AddPassphrase(RepositoryAccess, RedactedBytes),
+    /// Leaves the repository's secret as its only passphrase.
+    RemoveOtherPassphrases(RepositoryAccess),
 }
 
 impl DataTaskSpec {
@@ -129,6 +137,9 @@ impl DataTaskSpec {
             | Self::Backup(repository, _)
             | Self::Restore(repository, ..)
             | Self::List(repository)
+            | Self::Check(repository, _)
+            | Self::AddPassphrase(repository, _)
+            | Self::RemoveOtherPassphrases(repository)
             | Self::Forget { repository, .. } => Some(repository),
             _ => None,
         }

@@ -77,3 +77,34 @@ pub struct BackupInfo {
     /// The bytes that the backup added to the repository.
     pub added_bytes: u64,
 }
+
+/// The packs that a check reads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum CheckScope {
+    /// Only those that are known to be damaged.
+    Damaged,
+    /// Also one day's share.
+    Share,
+    /// All of them.
+    All,
+}
+
+/// What a check found.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CheckOutcome {
+    /// Every readable snapshot.
+    pub snapshots: Vec<CheckedSnapshot>,
+    /// The paths of the damaged packs.
+    pub damaged_packs: Vec<String>,
+}
+
+/// The state of one snapshot's data.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CheckedSnapshot {
+    /// The snapshot's ID.
+    pub id: String,
+    /// Whether some of the data is missing or corrupt.
+    pub is_damaged: bool,
+    /// All of the data has been read back since this time.
+    pub verified: Option<TimeMs>,
+}

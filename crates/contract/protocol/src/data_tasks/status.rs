@@ -3,7 +3,7 @@
 use prism_types::Millis;
 use serde::{Deserialize, Serialize};
 
-use super::BackupInfo;
+use super::{BackupInfo, CheckOutcome};
 use crate::{NodeError, RedactedBytes};
 
 /// A task's current step.
@@ -50,6 +50,9 @@ pub struct DataOutcome {
     pub frozen: Option<Millis>,
     /// Problems to show to the user, such as owners that the node cannot represent.
     pub warnings: Vec<String>,
+    /// What a check found.
+    #[serde(default)]
+    pub check: Option<CheckOutcome>,
 }
 
 /// A task's state.

@@ -161,6 +161,9 @@ node_calls! {
     CanInheritFiles { key: String, source: InstanceId } -> bool, since STREAMS;
     /// Reserves a managed volume for the files that `source` has at `at` once it has stopped.
     InheritFiles { key: String, source: InstanceId, at: String, is_file: bool } -> (), since STREAMS;
+    /// Stores the generation of a backup with a volume's files, unless they have a lower one than
+    /// `known`. The node's offers then list it. Needs a node with data format 5.
+    SetBackupGeneration { key: String, known: u64, generation: u64 } -> (), since STREAMS;
 }
 
 impl NodeRequest {

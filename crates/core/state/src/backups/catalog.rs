@@ -3,7 +3,7 @@
 use prism_types::{Bytes, Id, Name, Reason, Rejection, TimeMs};
 use serde::{Deserialize, Serialize};
 
-use crate::{DataSubject, State};
+use crate::{DataFormat, DataSubject, State};
 
 /// The most catalog entries that one command should add or remove.
 pub const CATALOG_BATCH_MAX: usize = 100;
@@ -47,6 +47,27 @@ pub struct BackupRecord {
     /// The schedule that covered the data when the backup was taken.
     #[serde(default)]
     pub terms: Option<Box<crate::RetentionTerms>>,
+    /// Higher than that of every earlier backup of the subject, whatever the clocks said. It is 0
+    /// for backups from before data format 5.
+    #[serde(default)]
+    pub generation: u64,
+    /// The [generation of the volume's copy](crate::VolumeRecord::generation). Set only if the node
+    /// had stored this backup's generation with the files.
+    #[serde(default)]
+    pub volume_generation: Option<u64>,
+    /// Whether the next backup was much smaller. Retention keeps this one until that is resolved.
+    #[serde(default)]
+    pub is_before_shrink: bool,
+    /// What the latest check of the repository found.
+    #[serde(default)]
+    pub integrity: crate::BackupIntegrity,
+}
+
+impl BackupRecord {
+    /// Sorts a subject's backups from the first to the latest.
+    pub fn position(&self) -> (u64, TimeMs) {
+        (self.generation, self.time)
+    }
 }
 
 /// `backup-attempts/SUBJECT`: the latest backup of a subject, if it did not succeed.
@@ -63,7 +84,7 @@ pub struct BackupAttempt {
 }
 
 impl State {
-    /// All backups, by subject and time.
+    /// All backups, by subject and [position](BackupRecord::position).
     pub fn backups(&self) -> impl Iterator<Item = &BackupRecord> {
         self.backups.catalog.values().flatten()
     }
@@ -96,7 +117,25 @@ impl State {
     /// [`Self::latest_related_backup`], or else the newest backup of any cluster.
     pub fn latest_backup(&self, subject: &DataSubject) -> Option<&BackupRecord> {
         let all = self.backups_of(subject);
-        self.latest_related_backup(subject).or(all.last())
+        // Unrelated clusters count their generations separately.
+        self.latest_related_backup(subject)
+            .or_else(|| all.iter().max_by_key(|it| it.time))
+    }
+
+    /// The generation of a backup that starts now, or 0 while older servers could write backups
+    /// without one.
+    pub fn next_backup_generation(&self, subject: &DataSubject) -> u64 {
+        if self.data_format() < DataFormat::Turns {
+            return 0;
+        }
+        let listed = self.backups_of(subject).last().map(|it| it.generation);
+        let stored = match subject {
+            DataSubject::Volume(key) => {
+                self.volume_copies(key).map(|it| it.backup_generation).max()
+            }
+            _ => None,
+        };
+        listed.max(stored).unwrap_or(0).saturating_add(1)
     }
 
     /// Finds a backup by a prefix of its ID, or else returns the latest.

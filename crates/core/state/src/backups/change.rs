@@ -41,7 +41,8 @@ impl BackupTable {
     fn put_backup(&mut self, record: &BackupRecord) {
         self.take_backup(&record.key);
         let all = self.catalog.entry(record.key.subject.clone()).or_default();
-        let at = all.partition_point(|it| (it.time, &it.key) < (record.time, &record.key));
+        let at =
+            all.partition_point(|it| (it.position(), &it.key) < (record.position(), &record.key));
         all.insert(at, record.clone());
     }
 

@@ -6,8 +6,8 @@ use crate::access::audit::AuditSubject;
 use crate::area::AreaCommand;
 use crate::decide::draft::ChangeBuilder;
 use crate::{
-    BackupKey, BackupPolicy, BackupRecord, BackupScope, OperationOutcome, OperationRequest, Reply,
-    RepositoryLocation, State, Subject,
+    BackupIntegrity, BackupKey, BackupPolicy, BackupRecord, BackupScope, CheckFindings, CheckKind,
+    DataSubject, OperationOutcome, OperationRequest, Reply, RepositoryLocation, State, Subject,
 };
 
 /// A command of the backups area.
@@ -38,6 +38,21 @@ pub enum BackupCommand {
     RemoveBackups(Vec<BackupKey>),
     /// Removes an entry before its snapshot is deleted. Rejected while an operation reads it.
     DeleteBackup(Box<BackupKey>),
+    /// Asks for a full check of a repository.
+    RequestCheck(Name),
+    /// Stores what a check has found out about backups.
+    SetIntegrity(Vec<(BackupKey, BackupIntegrity)>),
+    /// A check of one part has ended.
+    FinishCheck {
+        /// The repository's name, and a namespace or `None` for the cluster's part.
+        part: (Name, Option<Name>),
+        /// How much it read.
+        kind: CheckKind,
+        /// Its result.
+        findings: Box<CheckFindings>,
+    },
+    /// A user confirms data that has gone back in time or has shrunk.
+    Accept(DataSubject),
     /// Queues an operation under a new ID. The reply is [`Reply::OperationCreated`].
     Request(Id, Box<OperationRequest>),
     /// Asks an operation to stop.
@@ -60,6 +75,7 @@ impl AreaCommand for BackupCommand {
             Self::PutPolicy(policy) => policy.scope.namespace(),
             Self::RemovePolicy(scope) | Self::PauseHook(scope) => scope.namespace(),
             Self::Request(_, request) => request.subjects.first().and_then(|it| it.namespace()),
+            Self::Accept(subject) => subject.namespace(),
             Self::DeleteBackup(key) => key.subject.namespace(),
             Self::Cancel(id) => state.operation(*id).and_then(|it| it.namespace()),
             _ => None,

@@ -40,7 +40,7 @@ impl State {
             self.owns_backup(it) && it.key.repository == policy.repository && it.time <= now
         });
         let last = last
-            .filter(|it| !it.is_final && !self.is_backup_lost(it))
+            .filter(|it| !it.is_final && !self.is_backup_lost(it) && !it.integrity.is_damaged)
             .map(|it| it.time);
         let since = policy
             .updated

@@ -3,6 +3,7 @@
 pub(crate) mod area;
 mod catalog;
 pub(crate) mod change;
+mod checks;
 pub(crate) mod command;
 pub(crate) mod decide;
 mod due;
@@ -14,8 +15,10 @@ mod queue;
 mod repository;
 mod restore_point;
 mod retention;
+mod shrink;
 mod subject;
 mod terms;
+mod trust;
 mod whole_cluster;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,6 +27,7 @@ use prism_types::{Id, Name};
 
 pub use catalog::{BackupAttempt, BackupKey, BackupRecord, CATALOG_BATCH_MAX};
 pub use change::BackupChange;
+pub use checks::{BackupIntegrity, CheckFindings, CheckKind, PartCheck};
 pub use command::BackupCommand;
 pub use due::BackupStatus;
 pub use operation::{

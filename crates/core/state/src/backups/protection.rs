@@ -40,7 +40,7 @@ impl State {
         let newest_first = self.backups_of(subject).iter().rev();
         self.last_data_node(subject).is_some()
             && newest_first
-                .take_while(|it| it.time >= backup.time)
+                .take_while(|it| it.position() >= backup.position())
                 .any(|it| it.is_final && it.cluster == backup.cluster)
     }
 
@@ -68,7 +68,8 @@ impl State {
         })
     }
 
-    /// This cluster's backups, newest first, without those of removed volumes or in lost repositories.
+    /// This cluster's backups, newest first, without those that are damaged, of removed volumes or in
+    /// lost repositories.
     pub(crate) fn current_backups<'a>(
         &'a self,
         subject: &DataSubject,
@@ -78,7 +79,7 @@ impl State {
             .rev()
             .filter(move |it| self.owns_backup(it))
             .take_while(|it| !it.is_final)
-            .filter(move |it| !self.is_backup_lost(it))
+            .filter(move |it| !self.is_backup_lost(it) && !it.integrity.is_damaged)
     }
 
     /// An unlisted repository gets its condition from the leader's attempts to list it.

@@ -97,6 +97,9 @@ pub struct RepositoryRecord {
     /// Set if the cluster was restored from this repository.
     #[serde(default)]
     pub restored_from: Option<crate::RestorePoint>,
+    /// The parts that have been checked, or are about to be.
+    #[serde(default)]
+    pub checks: Vec<crate::PartCheck>,
 }
 
 impl RepositoryRecord {

@@ -40,14 +40,19 @@ impl RestorePoint {
 
     fn select<'a>(&self, all: &'a [BackupRecord]) -> Option<&'a BackupRecord> {
         self.clusters.iter().find_map(|id| {
-            let mut own = all.iter().filter(|it| it.cluster == *id);
+            let own = all.iter().filter(|it| it.cluster == *id);
             let Some(time) = self.chosen_time(*id) else {
-                return own.next_back();
+                return latest_intact(own);
             };
             own.filter(|it| requested(it) <= time.after(SCHEDULE_LAG))
                 .min_by_key(|it| requested(it).0.abs_diff(time.0))
         })
     }
+}
+
+/// Falls back on a damaged backup, so that its restore reports the damage.
+fn latest_intact<'a>(all: impl Iterator<Item = &'a BackupRecord>) -> Option<&'a BackupRecord> {
+    all.max_by_key(|it| (!it.integrity.is_damaged, it.position()))
 }
 
 /// A backup may have been queued for long before it started.
@@ -148,6 +153,7 @@ impl State {
                     since: backup.time,
                     removing: false,
                     generation: 0,
+                    backup_generation: 0,
                 });
             }
         }

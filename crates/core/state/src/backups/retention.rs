@@ -8,6 +8,7 @@ use crate::{BackupKey, BackupPolicy, BackupRecord, BackupScope, BackupTiming, Da
 
 /// On-demand backups never displace others, so more than this many of a subject are refused.
 pub(super) const ON_DEMAND_MAX: usize = 250;
+const HOUR_MS: u64 = 3_600_000;
 
 /// How many backups to keep. A backup stays if any rule keeps it, and the newest always stays.
 /// Periods are in UTC, and count only if they have a backup.
@@ -15,6 +16,9 @@ pub(super) const ON_DEMAND_MAX: usize = 250;
 pub struct BackupRetention {
     /// The newest backups.
     pub last: u32,
+    /// The last backup of this many hours. Since data format 5.
+    #[serde(default)]
+    pub hourly: u32,
     /// The last backup of this many days.
     pub daily: u32,
     /// The last backup of this many weeks, which start on Monday.
@@ -27,6 +31,7 @@ impl Default for BackupRetention {
     fn default() -> Self {
         Self {
             last: 7,
+            hourly: 24,
             daily: 7,
             weekly: 4,
             monthly: 6,
@@ -43,6 +48,7 @@ impl BackupRetention {
                 (0..times.len()).filter(|&at| at == 0 || !same_period(times[at - 1], times[at]));
             newest.take(count as usize).for_each(|at| kept[at] = true);
         };
+        keep(self.hourly, &|a, b| a.0 / HOUR_MS == b.0 / HOUR_MS);
         let day = |time: TimeMs| time.0 / Millis::DAY.0;
         keep(self.daily, &|a, b| day(a) == day(b));
         // Day 0 was a Thursday.
@@ -55,6 +61,7 @@ impl BackupRetention {
 
     fn covers(self, other: Self) -> bool {
         self.last >= other.last
+            && self.hourly >= other.hourly
             && self.daily >= other.daily
             && self.weekly >= other.weekly
             && self.monthly >= other.monthly
@@ -62,10 +69,16 @@ impl BackupRetention {
 
     pub(super) fn check(self) -> Result<(), String> {
         let most = super::catalog::BACKUPS_PER_SUBJECT_MAX as u64 / 2;
-        let total: u64 = [self.last, self.daily, self.weekly, self.monthly]
-            .into_iter()
-            .map(u64::from)
-            .sum();
+        let total: u64 = [
+            self.last,
+            self.hourly,
+            self.daily,
+            self.weekly,
+            self.monthly,
+        ]
+        .into_iter()
+        .map(u64::from)
+        .sum();
         match (1..=most).contains(&total) {
             true => Ok(()),
             false => Err(format!(
@@ -151,21 +164,23 @@ impl State {
                 && !it.is_final
                 && it.time <= now
         }));
-        // Only newer scheduled backups count against a backup.
-        let scheduled = Vec::from_iter(own.iter().filter(|it| !it.is_on_demand).map(|it| it.time));
+        // Only newer scheduled backups that can be restored count against a backup.
+        let counts = |it: &BackupRecord| !it.is_on_demand && !it.integrity.is_damaged;
+        let scheduled = Vec::from_iter(own.iter().filter(|it| counts(it)).map(|it| it.time));
         let kept = policy.retention.keeps(&scheduled);
         let (mut newer, mut expired) = (0_usize, Vec::new());
         let mut terms = TermsCheck::new(self, policy, &scheduled);
         for backup in own {
-            let is_kept = if backup.is_on_demand {
+            let is_kept = if counts(backup) {
+                newer += 1;
+                kept[newer - 1]
+            } else {
                 let mut times = scheduled[..newer].to_vec();
                 times.push(backup.time);
                 policy.retention.keeps(&times)[newer]
-            } else {
-                newer += 1;
-                kept[newer - 1]
             };
             if !is_kept
+                && !backup.is_before_shrink
                 && can_expire(backup, policy.updated)
                 && !terms.protects(backup)
                 && !self.is_backup_in_use(&backup.key)

@@ -117,9 +117,14 @@ impl State {
     /// Like [`Self::data_node`].
     ///
     /// # Errors
-    /// `not_found` if the data is lost or does not exist.
+    /// `not_found` if the data is lost or does not exist, and `conflict` if it is held.
     pub fn require_data_node(&self, subject: &DataSubject) -> Result<NodeId, Rejection> {
         let missing = || {
+            if let DataSubject::Volume(key) = subject
+                && let Some(held) = self.volume(key).filter(|it| it.is_rolled_back())
+            {
+                return Rejection::new(Reason::Conflict, self.volume_loss(held).to_string());
+            }
             Rejection::new(
                 Reason::NotFound,
                 format!(

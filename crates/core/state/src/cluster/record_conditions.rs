@@ -49,6 +49,7 @@ impl State {
             );
         }
         found.extend(self.backup_conditions(now));
+        found.extend(self.trust_conditions(now));
         found
     }
 

@@ -53,7 +53,7 @@ pub(super) fn remove(
     let (mut entries, users) = (Vec::new(), state.volume_users());
     for node in ids.iter().filter_map(|id| state.node(*id)) {
         let id = node.record.id;
-        for volume in state.volumes_on(id).filter(|it| !it.is_lost()) {
+        for volume in state.volumes_on(id).filter(|it| it.is_present()) {
             let mut entry = DataImpact::of_volume(Abandon, volume);
             if volume.is_available() {
                 let users = users.get(&volume.key).into_iter().flatten();

@@ -18,7 +18,7 @@ pub(super) fn workloads(
     for (volume, is_shared) in state.owned_volumes(members, stack) {
         entries.push(match (volumes, is_shared) {
             (true, false) => DataImpact::of_volume(Delete, volume),
-            _ if volume.is_lost() => continue,
+            _ if !volume.is_present() => continue,
             (true, true) => DataImpact::of_volume(Keep, volume).because("other work uses it"),
             (false, _) => DataImpact::of_volume(Keep, volume),
         });

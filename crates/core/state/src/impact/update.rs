@@ -30,8 +30,12 @@ pub(super) fn apply(state: &State, spec: &WorkloadSpec, restarts: bool) -> Vec<D
             ),
             LostSource::Replica { slot, .. } => (DataKind::Files, format!("replica {slot}")),
         };
+        let start = match lost.is_rolled_back() {
+            true => "with older files",
+            false => "empty",
+        };
         let detail = format!(
-            "the workload starts empty, because {} to avoid that",
+            "the workload starts {start}, because {} to avoid that",
             lost.recovery()
         );
         let entry = DataImpact::new(Abandon, kind, name, detail).within(namespace);

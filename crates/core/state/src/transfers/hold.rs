@@ -24,7 +24,7 @@ impl State {
         self.online_node(self.data_node(subjects.first()?)?)
     }
 
-    pub(super) fn uses_any(&self, instance: &InstanceRecord, subjects: &[DataSubject]) -> bool {
+    pub(crate) fn uses_any(&self, instance: &InstanceRecord, subjects: &[DataSubject]) -> bool {
         self.data_used_by(instance)
             .iter()
             .any(|it| subjects.contains(it))

@@ -144,6 +144,8 @@ fn switch_volumes(
                 .managed_volumes
                 .insert(copy.key.clone(), copy.size);
             set_state(d, copy, VolumeState::Available);
+        } else if copy.is_rolled_back() {
+            set_state(d, copy, VolumeState::Replaced);
         } else if copy.is_lost() {
             set_state(d, copy, VolumeState::Abandoned);
         } else if let Some(source) = source.as_mut().filter(|it| it.id == copy.node) {

@@ -194,7 +194,7 @@ impl TargetSearch<'_> {
             if let DataSubject::Volume(key) = subject
                 && state
                     .volume_on(key, record.id)
-                    .is_some_and(|it| it.is_present())
+                    .is_some_and(|it| it.is_present() && !it.is_rolled_back())
             {
                 return Some(crate::NodeMismatch::old_copy(record, &subject.name()).message);
             }

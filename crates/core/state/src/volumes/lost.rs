@@ -47,6 +47,7 @@ pub struct LostData {
     pub node_name: Name,
     subject: String,
     is_node_removed: bool,
+    is_rolled_back: bool,
     has_backup: bool,
 }
 
@@ -54,6 +55,11 @@ impl LostData {
     /// Names the data, such as `volume db`.
     pub fn subject(&self) -> String {
         self.subject.clone()
+    }
+
+    /// Whether the node still has an older version of the data.
+    pub fn is_rolled_back(&self) -> bool {
+        self.is_rolled_back
     }
 
     /// The cause, and how to get the data back.
@@ -64,6 +70,9 @@ impl LostData {
             false => String::new(),
         };
         match self.is_node_removed {
+            false if self.is_rolled_back => format!(
+                "its files on node {name} went back in time, as after a return to a disk snapshot; {backup}put the newer files back"
+            ),
             true => format!(
                 "node {name} ({id}) was removed; {backup}bring that node back with its data"
             ),
@@ -76,6 +85,12 @@ impl LostData {
     /// The cause, and the ways out for a workload.
     pub fn explain(&self) -> String {
         let removal = match &self.source {
+            LostSource::Volume(key) if self.is_rolled_back => {
+                let (recovery, name) = (self.recovery(), name_from_key(key));
+                return format!(
+                    "{recovery}, or use the older files with `prismctl volume accept {name}`"
+                );
+            }
             LostSource::Volume(key) => {
                 format!(", or after `prismctl volume rm {}`", name_from_key(key))
             }
@@ -90,7 +105,8 @@ impl LostData {
 
 impl fmt::Display for LostData {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} is lost: {}", self.subject, self.explain())
+        let state = if self.is_rolled_back { "held" } else { "lost" };
+        write!(f, "{} is {state}: {}", self.subject, self.explain())
     }
 }
 
@@ -103,6 +119,7 @@ impl State {
             node_name: volume.node_name.clone(),
             subject: format!("volume {}", volume.name()),
             is_node_removed: self.node(volume.node).is_none(),
+            is_rolled_back: volume.is_rolled_back(),
             has_backup: self
                 .current_backups(&DataSubject::Volume(volume.key.clone()))
                 .next()
@@ -113,6 +130,9 @@ impl State {
     /// The refusal for a request that needs a lost volume and cannot replace it.
     pub fn lost_volume_message(&self, key: &str) -> Option<String> {
         let volume = self.volume(key).filter(|it| it.is_lost())?;
+        if volume.is_rolled_back() {
+            return Some(self.volume_loss(volume).to_string());
+        }
         let (name, recovery) = (volume.name(), self.volume_loss(volume).recovery());
         Some(format!(
             "volume {name} is lost: {recovery}, or give up the data with `prismctl volume rm {name}` and create the volume again"
@@ -235,6 +255,7 @@ impl State {
             node_name: lost.node_name.clone(),
             subject: format!("{data} of replica {slot} of {}", workload.name),
             is_node_removed: self.node(lost.node).is_none(),
+            is_rolled_back: false,
             has_backup: self.current_backups(&disks).next().is_some(),
         })
     }

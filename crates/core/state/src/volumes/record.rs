@@ -1,5 +1,7 @@
 //! The stored record of a managed volume: persistent storage that Prism creates on a node and tracks.
 
+use std::collections::BTreeMap;
+
 use prism_types::{Bytes, Name, NodeId, TimeMs, is_default};
 use serde::{Deserialize, Serialize};
 
@@ -17,6 +19,9 @@ pub enum VolumeState {
     Replaced,
     /// A user accepted the loss of the copy. The record is hidden, and marks the copy as outdated if it reappears.
     Abandoned,
+    /// The node has the files, but from before their recorded generation. They count as lost until
+    /// a user replaces or accepts them. Since data format 5.
+    RolledBack,
 }
 
 /// `volumes/KEY/NODE`: one node's copy of a managed volume.
@@ -40,10 +45,14 @@ pub struct VolumeRecord {
     /// Raised by each move, restore and import. The node stores it with the files.
     #[serde(default, skip_serializing_if = "is_default")]
     pub generation: u64,
+    /// The generation of the latest backup that was started from this copy. The node stores it too.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub backup_generation: u64,
 }
 
 impl VolumeRecord {
     pub(crate) fn new(key: &str, node: &NodeRecord, size: Bytes, since: TimeMs) -> Self {
+        let reported = |all: &BTreeMap<String, u64>| all.get(key).copied().unwrap_or(0);
         Self {
             key: key.to_owned(),
             node: node.id,
@@ -52,13 +61,14 @@ impl VolumeRecord {
             state: VolumeState::Available,
             since,
             removing: false,
-            generation: node
-                .offers
-                .volume_generations
-                .get(key)
-                .copied()
-                .unwrap_or(0),
+            generation: reported(&node.offers.volume_generations),
+            backup_generation: reported(&node.offers.backup_generations),
         }
+    }
+
+    /// Orders the states of one copy. It never decreases, unless the node's disk goes back in time.
+    pub(crate) fn generations(&self) -> (u64, u64) {
+        (self.generation, self.backup_generation)
     }
 
     /// The namespace that owns the volume.
@@ -81,14 +91,19 @@ impl VolumeRecord {
         self.state == VolumeState::Available
     }
 
-    /// Whether the state is [`VolumeState::Lost`].
+    /// Whether the volume's latest files are gone, so that its users must wait.
     pub fn is_lost(&self) -> bool {
-        self.state == VolumeState::Lost
+        matches!(self.state, VolumeState::Lost | VolumeState::RolledBack)
+    }
+
+    /// Whether the state is [`VolumeState::RolledBack`].
+    pub fn is_rolled_back(&self) -> bool {
+        self.state == VolumeState::RolledBack
     }
 
     /// Whether the copy takes up disk space on a node of the cluster.
     pub fn is_present(&self) -> bool {
-        matches!(self.state, VolumeState::Available | VolumeState::Replaced)
+        !matches!(self.state, VolumeState::Lost | VolumeState::Abandoned)
     }
 
     pub(super) fn is_listed(&self) -> bool {

@@ -141,11 +141,11 @@ impl State {
         self.require_format(DataFormat::Volumes, features)
     }
 
-    pub(crate) fn require_format(
-        &self,
-        oldest: DataFormat,
-        features: &str,
-    ) -> Result<(), Rejection> {
+    /// Refuses `features`, a plural, until the cluster has switched to the format `oldest`.
+    ///
+    /// # Errors
+    /// `wrong_state`, which may be retried.
+    pub fn require_format(&self, oldest: DataFormat, features: &str) -> Result<(), Rejection> {
         if self.data_format() >= oldest {
             return Ok(());
         }

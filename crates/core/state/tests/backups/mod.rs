@@ -1,5 +1,7 @@
 //! Tests repositories, backup schedules, retention and volume operations.
 
+mod checks;
+mod generations;
 mod operations;
 mod outdated;
 mod protection;
@@ -7,11 +9,12 @@ mod rejoin;
 mod repositories;
 mod retention;
 mod schedules;
+mod shrink;
 mod terms;
 mod whole_cluster;
 
 use prism_state::*;
-use prism_types::{Bytes, Id, Millis, Reason, Rejection, TimeMs};
+use prism_types::{Bytes, ConditionKind, Id, Millis, Reason, Rejection, TimeMs};
 
 use crate::common::{World, name, node_id};
 use crate::volumes::report;
@@ -48,6 +51,7 @@ fn schedule(edit: impl FnOnce(&mut BackupPolicy)) -> BackupCommand {
         timing: BackupTiming::Every(Millis(HOUR)),
         retention: BackupRetention {
             last: 1,
+            hourly: 0,
             daily: 0,
             weekly: 0,
             monthly: 0,
@@ -110,15 +114,24 @@ fn entry(operation: Id, time: TimeMs) -> BackupRecord {
         is_final: false,
         is_on_demand: false,
         terms: None,
+        generation: 0,
+        volume_generation: None,
+        is_before_shrink: false,
+        integrity: Default::default(),
     }
 }
 
 fn back_up(w: &mut World) -> BackupKey {
+    back_up_with(w, |_| {})
+}
+
+fn back_up_with(w: &mut World, edit: impl FnOnce(&mut BackupRecord)) -> BackupKey {
     let id = start_backup(w);
-    let backup = BackupRecord {
+    let mut backup = BackupRecord {
         terms: w.state.retention_terms(&db(), &name("main")),
         ..entry(id, w.now)
     };
+    edit(&mut backup);
     let outcome = OperationOutcome {
         backups: vec![backup.clone()],
         ..OperationOutcome::default()
@@ -126,6 +139,15 @@ fn back_up(w: &mut World) -> BackupKey {
     w.ok(BackupCommand::Finish(id, Ok(Box::new(outcome))));
     w.check();
     backup.key
+}
+
+fn has_condition(w: &World, kind: ConditionKind) -> bool {
+    let conditions = w.state.derive_conditions(w.now);
+    conditions.iter().any(|it| it.key.kind == kind.as_str())
+}
+
+fn pass(w: &mut World, millis: u64) {
+    w.now = w.now.after(Millis(millis));
 }
 
 fn failure(id: Id) -> BackupCommand {

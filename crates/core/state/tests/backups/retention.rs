@@ -12,6 +12,7 @@ fn each_period_keeps_its_last_backup() {
     let times = Vec::from_iter((0..140_u64).rev().map(|it| TimeMs(it * 12 * HOUR)));
     let kept = BackupRetention {
         last: 0,
+        hourly: 0,
         daily: 2,
         weekly: 2,
         monthly: 3,

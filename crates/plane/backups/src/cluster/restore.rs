@@ -128,10 +128,7 @@ async fn restore_state(
     let listed = control
         .run_data_task(node, DataTaskSpec::List(access.clone()))
         .await?;
-    let point = choose(
-        listed.backups.iter().filter_map(restore_point).collect(),
-        body.backup.as_deref(),
-    )?;
+    let point = choose(restore_points(&listed.backups), body.backup.as_deref())?;
     let (dir, manifest) = download(service, access, &point).await?;
     for image in &manifest.images {
         // Restored jobs need their images at once. The second step retries and reports failures.
@@ -206,7 +203,7 @@ async fn install_state(
                 .blocking_recv()
                 .map_err(|_| Rejection::new(Reason::Cancelled, "the restore was interrupted"))??,
         );
-        found.sort_by_key(|it| it.time);
+        found.sort_by_key(BackupRecord::position);
         state.add_later_volumes(&found);
         state.prepare_restore(&repository, stored, is_drill);
         Ok(())
@@ -235,14 +232,20 @@ async fn install_state(
     })
 }
 
-fn restore_point(info: &BackupInfo) -> Option<RestorePoint> {
-    let metadata: SnapshotMetadata = serde_json::from_str(&info.metadata).ok()?;
-    (metadata.subject == DataSubject::Cluster).then_some(RestorePoint {
-        backup: info.snapshot.clone(),
-        time: metadata.time,
-        clusters: vec![info.cluster.parse().ok()?],
-        as_of: Vec::new(),
-    })
+/// The backups of clusters' own data. Each cluster's latest comes after its others.
+fn restore_points(snapshots: &[BackupInfo]) -> Vec<RestorePoint> {
+    let mut points = Vec::from_iter(snapshots.iter().filter_map(|info| {
+        let metadata: SnapshotMetadata = serde_json::from_str(&info.metadata).ok()?;
+        let point = RestorePoint {
+            backup: info.snapshot.clone(),
+            time: metadata.time,
+            clusters: vec![info.cluster.parse().ok()?],
+            as_of: Vec::new(),
+        };
+        (metadata.subject == DataSubject::Cluster).then_some((metadata.generation, point))
+    }));
+    points.sort_by_key(|(generation, point)| (*generation, point.time));
+    points.into_iter().map(|(_, point)| point).collect()
 }
 
 /// `id` is a prefix of the backup's ID, or the ID of its cluster.
@@ -253,7 +256,6 @@ fn is_meant(point: &RestorePoint, id: Option<&str>) -> bool {
 /// Never guesses between clusters, because the newest backup may be that of a test copy.
 fn choose(mut points: Vec<RestorePoint>, id: Option<&str>) -> Result<RestorePoint, Rejection> {
     points.retain(|it| is_meant(it, id));
-    points.sort_by_key(|it| it.time);
     if id.is_some_and(|id| points.iter().any(|it| it.backup.starts_with(id))) {
         for point in &mut points {
             point.as_of = vec![(point.clusters[0], point.time)];
@@ -412,8 +414,21 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_backup_is_the_default() {
-        let points = vec![point("b", Id(1), 2), point("a", Id(1), 1)];
+    fn the_highest_generation_is_the_default_whatever_the_clock_said() {
+        let snapshot = |id: &str, generation: u64, time: u64| BackupInfo {
+            snapshot: id.to_owned(),
+            cluster: Id(1).to_string(),
+            volume: String::new(),
+            metadata: format!(
+                r#"{{"subject":"cluster","operation":"{}","time":{time},"size_limit":0,"generation":{generation}}}"#,
+                Id(7)
+            ),
+            time: TimeMs(time),
+            files: 0,
+            bytes: 0,
+            added_bytes: 0,
+        };
+        let points = restore_points(&[snapshot("b", 2, 5), snapshot("a", 1, 9)]);
         assert_eq!(choose(points, None).unwrap().backup, "b");
     }
 

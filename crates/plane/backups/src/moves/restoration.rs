@@ -40,6 +40,13 @@ pub(crate) async fn restore(op: &Operation) -> Result<OperationOutcome, Rejectio
                 .extend(op.run_task(transfer.target, spec).await?.warnings);
         }
     }
+    let passed_over = |state: &State| {
+        let sources = op.record.kind.sources().iter();
+        Vec::from_iter(sources.filter_map(|it| state.damaged_successor_warning(it)))
+    };
+    outcome
+        .warnings
+        .extend(service.control.read(passed_over).await);
     outcome.data_time = times.iter().min().copied();
     let find_gap = |state: &State| state.backup_gap(op.record.kind.sources());
     if let Some(gap) = service.control.read(find_gap).await {

@@ -25,7 +25,7 @@ pub(super) fn timed_out(what: &str) -> Rejection {
 
 impl Operation {
     /// Returns whether the condition became true in time.
-    pub(super) async fn wait_until(&self, limit: Duration, condition: Condition<'_>) -> bool {
+    pub(crate) async fn wait_until(&self, limit: Duration, condition: Condition<'_>) -> bool {
         let (control, deadline) = (&self.service.control, Instant::now() + limit);
         let mut changed = control.changed();
         while !control

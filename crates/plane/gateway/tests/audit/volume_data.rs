@@ -25,6 +25,14 @@ pub async fn schedules() -> Vec<Op> {
             .await;
         a.check(remove, name, "").await;
     }
+    a.check(Op::RepositoryCheck, "r", "").await;
+    a.check(
+        Op::RepositoryPassphrase,
+        "r",
+        r#"{"passphrase": "hunter2"}"#,
+    )
+    .await;
+    a.check(Op::VolumeAccept, "db", "").await;
     a.check(Op::VolumeBackupDelete, "db 111111111111", "").await;
     a.check(Op::RepositoryRemove, "r", "").await;
     a.finish().await

@@ -9,6 +9,7 @@ use prism_control::Control;
 use prism_gateway::GatewayConfig;
 use prism_gateway::backups::{
     ArchiveStream, BackupFuture, BackupService, OperationProgress, RepositoryCredentials,
+    SettingsWriter,
 };
 use prism_protocol::Hello;
 use prism_state::{
@@ -55,6 +56,26 @@ impl BackupService for FakeBackups {
         })
     }
 
+    fn change_passphrase<'a>(
+        &'a self,
+        name: &'a Name,
+        _: String,
+        store: SettingsWriter<'a>,
+    ) -> BackupFuture<'a, ()> {
+        Box::pin(async move {
+            let credentials = RepositoryCredentials::default();
+            store(
+                self.prepare_repository(name, "node://n1", credentials)
+                    .await?,
+            )
+            .await
+        })
+    }
+
+    fn check_progress(&self, _: &Name) -> Option<OperationProgress> {
+        None
+    }
+
     /// Finds three backups of the 8 MiB volume `db`.
     fn read_catalog<'a>(&'a self, repository: &'a Name) -> BackupFuture<'a, ()> {
         let backups = Vec::from_iter((1..=3_u64).map(|time| BackupRecord {
@@ -72,6 +93,10 @@ impl BackupService for FakeBackups {
             is_final: false,
             is_on_demand: false,
             terms: None,
+            generation: 0,
+            volume_generation: None,
+            is_before_shrink: time == 1,
+            integrity: Default::default(),
         }));
         let command = Command::Backup(BackupCommand::AddBackups(backups));
         Box::pin(async move { self.0.propose(command, None).await.map(drop) })

@@ -14,7 +14,7 @@ use super::sources::{in_use, require_no_writer, volume_name};
 use super::work_dir::CompleteCopy;
 use crate::service::data::io_rejection;
 use crate::session::WorkerShared;
-use crate::staging::{self, subpath_guard, volumes};
+use crate::staging::{self, generations, subpath_guard, volumes};
 
 /// Holds the IDs of the copy and of the attempt that a volume's files came from.
 const ORIGIN: &str = "origin";
@@ -94,11 +94,12 @@ fn install(
         size.map_or(0, |it| it.0).to_string().as_bytes(),
     )?;
     replace(
-        &staged.join("generation"),
+        &staged.join(generations::COPY_FILE),
         commit.generation.to_string().as_bytes(),
     )?;
-    // Without these records, the next start would add uploaded files to the restored data again.
-    for name in ["synced", "modes"] {
+    // Without the first two, the next start would add uploaded files to the restored data again.
+    // Without the third, a report during the exchange could show an older version.
+    for name in ["synced", "modes", generations::BACKUP_FILE] {
         if !staged.join(name).exists()
             && let Some(bytes) = if_found(fs::read(live.join(name)))?
         {

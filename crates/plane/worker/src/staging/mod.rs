@@ -7,6 +7,7 @@ pub(crate) mod build_step;
 pub(crate) mod built_images;
 pub(crate) mod data_requester;
 pub(crate) mod directory_keys;
+pub(crate) mod generations;
 pub(crate) mod gpus;
 pub(crate) mod host_binds;
 pub(crate) mod images;

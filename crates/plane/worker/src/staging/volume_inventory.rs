@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use parking_lot::MutexGuard;
 use prism_types::{Bytes, InstanceId};
 
+use super::generations::{self, Generations};
 use super::volumes;
 use crate::session::WorkerShared;
 
@@ -12,6 +13,7 @@ use crate::session::WorkerShared;
 pub(crate) struct VolumeInventory {
     /// The size of each volume in the last greeting.
     reported: BTreeMap<String, Bytes>,
+    generations: Generations,
     /// The instances that needed each vanished volume before the leader knew of the loss.
     former_users: BTreeMap<String, BTreeSet<InstanceId>>,
 }
@@ -31,10 +33,21 @@ fn scan(shared: &WorkerShared, reported: &BTreeMap<String, Bytes>) -> BTreeMap<S
     found
 }
 
-/// The volumes for a greeting.
-pub(crate) fn report(shared: &WorkerShared) -> BTreeMap<String, Bytes> {
+/// Looks at each volume again afterwards, so that one that is being deleted is not reported as an older version.
+fn scan_with_generations(
+    shared: &WorkerShared,
+    reported: &BTreeMap<String, Bytes>,
+) -> (BTreeMap<String, Bytes>, Generations) {
+    let (mut found, before) = (scan(shared, reported), lock(shared).generations.clone());
+    let generations = generations::scan(&shared.config, found.keys(), &before);
+    found.retain(|key, _| !volumes::is_missing(&shared.config, key));
+    (found, generations)
+}
+
+/// The sizes and generations of the volumes, for a greeting.
+pub(crate) fn report(shared: &WorkerShared) -> (BTreeMap<String, Bytes>, Generations) {
     let before = lock(shared).reported.clone();
-    let found = scan(shared, &before);
+    let (found, generations) = scan_with_generations(shared, &before);
     let vanished: Vec<_> = before
         .into_keys()
         .filter(|key| !found.contains_key(key))
@@ -49,13 +62,15 @@ pub(crate) fn report(shared: &WorkerShared) -> BTreeMap<String, Bytes> {
         .former_users
         .retain(|key, users| !users.is_empty() && !found.contains_key(key));
     inventory.reported.clone_from(&found);
-    found
+    inventory.generations.clone_from(&generations);
+    (found, generations)
 }
 
-/// Whether a volume has vanished or come back since the last greeting.
+/// Whether a volume has vanished, come back or changed its generation since the last greeting.
 pub(crate) fn has_changed(shared: &WorkerShared) -> bool {
     let reported = lock(shared).reported.clone();
-    scan(shared, &reported) != reported
+    let (found, generations) = scan_with_generations(shared, &reported);
+    found != reported || generations != lock(shared).generations
 }
 
 /// Whether the leader assumes that the volume exists.

@@ -46,12 +46,6 @@ pub(crate) fn size(config: &Config, key: &str) -> Option<Bytes> {
         .ok()
 }
 
-/// The generation of a volume that was moved, restored or imported.
-pub(crate) fn generation(config: &Config, key: &str) -> Option<u64> {
-    let text = fs::read_to_string(dir(config, key).ok()?.join("generation"));
-    text.ok()?.parse().ok()
-}
-
 /// The size of each managed volume, by key.
 pub(crate) fn list(config: &Config) -> std::collections::BTreeMap<String, Bytes> {
     let all = [&config.cache_dir, &config.data_dir]

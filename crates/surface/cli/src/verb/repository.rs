@@ -1,10 +1,12 @@
 //! `repository`: manage the places where backups are stored.
 
+mod check;
+
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Subcommand;
-use prism_api::{BUCKET_VARIABLES, RepositoryBody, RepositoryView, routes};
+use prism_api::{BUCKET_VARIABLES, PassphraseBody, RepositoryBody, RepositoryView, routes};
 use prism_types::Name;
 
 use crate::exit::{CliResult, Exit, Failure};
@@ -15,12 +17,13 @@ use crate::server::{Server, now};
 /// Extra time for the server to open a repository and list its backups.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// Add, list and remove backup repositories.
+/// Add, list, check and remove backup repositories.
 #[derive(Subcommand, Debug)]
 #[command(after_help = "\
 Examples:
   prismctl repository add spare node://n2 --passphrase-file key
   prismctl repository add offsite s3://backups/prism --passphrase-file key
+  prismctl repository check offsite
 
 The first repository is the default. For a bucket, the cluster stores this
 shell's AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and
@@ -38,6 +41,22 @@ pub enum RepositoryCommand {
     },
     /// List repositories
     Ls(WatchArgs),
+    /// Read all data of a repository, and mark the backups that cannot be restored
+    ///
+    /// Prism also reads a share of the data every day. Exits with status 1 if a backup or the
+    /// repository is damaged. Ctrl-C only stops the wait.
+    Check {
+        /// Repository name
+        name: Name,
+    },
+    /// Change the passphrase of a repository; afterwards, no other passphrase opens it
+    Passphrase {
+        /// Repository name
+        name: Name,
+        /// File containing the new passphrase
+        #[arg(long, value_name = "FILE")]
+        passphrase_file: PathBuf,
+    },
     /// Remove a repository from the cluster and keep its files
     Rm {
         /// Repository name
@@ -85,6 +104,20 @@ pub async fn run(command: RepositoryCommand, server: &Server, out: &CliOutput) -
         RepositoryCommand::Ls(watch) => {
             show(server, out, routes::RepositoryList, 1_000_000, watch, table).await?
         }
+        RepositoryCommand::Check { name } => return check::run(&name, server, out).await,
+        RepositoryCommand::Passphrase {
+            name,
+            passphrase_file,
+        } => {
+            let passphrase = super::backup::passphrase(Some(&passphrase_file))?.unwrap_or_default();
+            let request = routes::RepositoryPassphrase
+                .at(name.as_str())
+                .json(&PassphraseBody { passphrase });
+            server.request(request.extra_timeout(OPEN_TIMEOUT)).await?;
+            out.note(&format!(
+                "changed the passphrase of repository {name}; keep a copy outside the cluster, because recovery needs it"
+            ));
+        }
         RepositoryCommand::Rm { name } => {
             server
                 .request(routes::RepositoryRemove.at(name.as_str()))
@@ -101,6 +134,7 @@ fn table(items: Vec<RepositoryView>) -> Table {
         ("location", Column::Cut),
         ("default", Column::Whole),
         ("age", Column::Right),
+        ("checked", Column::IfUsed),
     ]);
     for it in items {
         table.row([
@@ -108,6 +142,7 @@ fn table(items: Vec<RepositoryView>) -> Table {
             it.location.unwrap_or_default(),
             if it.is_default { "yes" } else { "no" }.to_owned(),
             human::age(it.created, now()),
+            it.check.as_ref().map(check::summary).unwrap_or_default(),
         ]);
     }
     table

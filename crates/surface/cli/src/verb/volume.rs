@@ -76,6 +76,15 @@ pub enum VolumeCommand {
     },
     /// Replace a volume's files with a backup, or restore it as a new volume
     Restore(operations::RestoreArgs),
+    /// Accept a volume's files after they have gone back in time or shrunk
+    ///
+    /// A held volume is used again with its older files. After a backup has shrunk, retention may
+    /// delete the larger backup before it.
+    Accept {
+        /// Volume name, or WORKLOAD/REPLICA for a VM's disks
+        #[arg(value_parser = volume_or_replica)]
+        name: String,
+    },
     /// Save a volume's files as a tar archive
     Export(archive::ExportArgs),
     /// Create a volume from a tar archive, or replace all its files
@@ -152,6 +161,7 @@ pub async fn run(command: VolumeCommand, server: &Server, out: &CliOutput) -> Cl
             impact.print(out);
             out.note(&format!("removed volume {name}"));
         }
+        VolumeCommand::Accept { name } => operations::accept(&name, server, out).await?,
         VolumeCommand::Backup(args) => return operations::back_up(args, server, out).await,
         VolumeCommand::Restore(args) => return operations::restore(args, server, out).await,
         VolumeCommand::Move(args) => return operations::relocate(args, server, out).await,
@@ -192,6 +202,7 @@ fn table(items: Vec<VolumeView>) -> Table {
         ("state", Column::Whole),
         ("users", Column::Cut),
         ("backup", Column::Whole),
+        ("verified", Column::IfUsed),
     ]);
     for volume in items {
         let kind = match (volume.owner, &volume.namespace) {
@@ -209,14 +220,20 @@ fn table(items: Vec<VolumeView>) -> Table {
             volume.used.map(human::size).unwrap_or_default(),
             volume.size.map(|size| size.to_string()).unwrap_or_default(),
             kind,
-            volume
-                .state
-                .map(|state| state.to_string())
-                .unwrap_or_default(),
+            match (volume.rolled_back, volume.state) {
+                (Some(true), _) => "ROLLED_BACK".to_owned(),
+                (_, state) => state.map(|it| it.to_string()).unwrap_or_default(),
+            },
             volume.users.unwrap_or_default().join(", "),
             volume
                 .backup
-                .map(|it| lists::backup_age(&it, now()))
+                .as_ref()
+                .map(|it| lists::backup_age(it, now()))
+                .unwrap_or_default(),
+            volume
+                .backup
+                .filter(|it| it.last.is_some())
+                .map(|it| lists::verified_age(it.verified))
                 .unwrap_or_default(),
         ]);
     }

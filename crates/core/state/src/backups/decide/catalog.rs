@@ -18,6 +18,17 @@ const FINALS_KEPT: usize = BACKUPS_PER_SUBJECT_MAX / 8;
 pub(super) fn add_listed(d: &mut ChangeBuilder<'_>, backups: &[BackupRecord]) {
     let mut backups = backups.to_vec();
     backups.retain(|it| !is_of_earlier_namespace(d.state, it));
+    crate::volumes::decide::rollback::hold_behind_backups(d, &backups);
+    // An interrupted backup reaches the catalog only through a listing.
+    let state = d.state;
+    let is_latest = |new: &&BackupRecord| {
+        let known = state.backups_of(&new.key.subject).last();
+        state.owns_backup(new) && known.is_some_and(|it| it.position() < new.position())
+    };
+    super::shrink::compare(
+        d,
+        &Vec::from_iter(backups.iter().filter(is_latest).cloned()),
+    );
     add(d, &backups);
 }
 
@@ -56,8 +67,9 @@ pub(super) fn add(d: &mut ChangeBuilder<'_>, backups: &[BackupRecord]) {
             (
                 it.is_final,
                 state.owns_backup(it),
+                it.is_before_shrink,
                 !it.is_on_demand,
-                it.time,
+                it.position(),
             )
         });
         demote_surplus_finals(&mut all);
@@ -71,7 +83,7 @@ pub(super) fn add(d: &mut ChangeBuilder<'_>, backups: &[BackupRecord]) {
 /// Moves the surplus to the front of the eviction order, newest first.
 fn demote_surplus_finals(order: &mut [&BackupRecord]) {
     let first = order.partition_point(|it| !it.is_final);
-    order[first..].sort_by_key(|it| it.time);
+    order[first..].sort_by_key(|it| it.position());
     let (start, end) = (first + FINALS_KEPT, order.len().saturating_sub(FINALS_KEPT));
     if start < end {
         order[start..end].reverse();

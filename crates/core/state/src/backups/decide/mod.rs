@@ -1,8 +1,10 @@
 //! Decides the commands of the backups area.
 
 pub(crate) mod catalog;
+mod checks;
 pub(crate) mod operations;
 pub(crate) mod settings;
+mod shrink;
 
 use prism_types::{Name, Reason, Rejection};
 
@@ -30,6 +32,14 @@ pub(super) fn decide(
         BackupCommand::AddBackups(backups) => catalog::add_listed(d, backups),
         BackupCommand::RemoveBackups(keys) => catalog::remove(d, keys),
         BackupCommand::DeleteBackup(key) => catalog::delete(d, key)?,
+        BackupCommand::RequestCheck(name) => checks::request(d, name)?,
+        BackupCommand::SetIntegrity(backups) => checks::set_integrity(d, backups),
+        BackupCommand::FinishCheck {
+            part,
+            kind,
+            findings,
+        } => checks::finish(d, part, *kind, findings),
+        BackupCommand::Accept(subject) => shrink::accept(d, subject)?,
         BackupCommand::Request(id, request) => {
             operations::request(d, *id, request)?;
             return Ok(Reply::OperationCreated { id: *id });

@@ -211,6 +211,7 @@ fn close(
     let is_backup = record.kind.target_repository().is_some();
     let (kinds, ending) = match result {
         Ok(outcome) => {
+            super::shrink::compare(d, &outcome.backups);
             catalog::add(d, &outcome.backups);
             (record.state, record.outcome) = (OperationState::Completed, outcome.clone());
             let age = outcome

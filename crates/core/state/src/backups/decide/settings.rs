@@ -55,6 +55,10 @@ pub(super) fn put_repository(
         is_listed: false,
         unverified_up_to,
         restored_from: old.and_then(|old| old.restored_from.clone()),
+        checks: old
+            .filter(|old| old.location == *location)
+            .map(|old| old.checks.clone())
+            .unwrap_or_default(),
     })));
     event(d, "repository.set", None, format!("repository {name} set"));
     Ok(())
@@ -147,6 +151,9 @@ pub(super) fn put_policy(
     policy.timing.check().map_err(invalid)?;
     policy.retention.check().map_err(invalid)?;
     check_hook(policy.hook.as_deref())?;
+    if policy.retention.hourly > 0 {
+        state.require_format(crate::DataFormat::Turns, "hourly retention rules")?;
+    }
     state.find_repository(Some(policy.repository.as_str()))?;
     if let BackupScope::Subject(subject) = scope
         && policy.recover_after.is_some()

@@ -105,6 +105,7 @@ pub(crate) fn register(d: &mut ChangeBuilder<'_>, r: &Registration) -> Result<Re
     crate::backups::decide::settings::node_registered(d, r.id, &r.name);
     if let Some(node) = old {
         crate::instances::decide::disconnect::node_registered(d, node);
+        crate::volumes::decide::rollback::stop_users(d, node);
         evict_to_fit(d, node, capacity);
     }
     if !was_healthy {

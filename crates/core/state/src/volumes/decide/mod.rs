@@ -2,6 +2,7 @@
 //! abandonment by a user, and removal.
 
 mod report;
+pub(crate) mod rollback;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -51,14 +52,17 @@ pub(crate) fn decide(
 fn abandon(d: &mut ChangeBuilder<'_>, losses: &[LostData]) -> Result<(), Rejection> {
     let state = d.state;
     let mut slots: BTreeMap<WorkloadId, Vec<u32>> = BTreeMap::new();
-    let mut instances = BTreeSet::new();
+    let (mut instances, mut held) = (BTreeSet::new(), Vec::new());
     for lost in losses {
         match &lost.source {
             LostSource::Replica { workload, slot } => {
                 slots.entry(*workload).or_default().push(*slot)
             }
             LostSource::Volume(key) => {
-                if let Some(volume) = state.volume_on(key, lost.node).filter(|it| it.is_lost()) {
+                let volume = state.volume_on(key, lost.node).filter(|it| it.is_lost());
+                if let Some(volume) = volume.filter(|it| it.is_rolled_back()) {
+                    held.push(volume);
+                } else if let Some(volume) = volume {
                     let description = format!("was abandoned {}", d.by_caller());
                     emit(d, volume, "volume.abandoned", &description);
                     set_state(d, volume, VolumeState::Abandoned);
@@ -67,6 +71,7 @@ fn abandon(d: &mut ChangeBuilder<'_>, losses: &[LostData]) -> Result<(), Rejecti
             }
         }
     }
+    rollback::accept(d, &held);
     // Replace these instances, because a worker never recreates an image volume for an instance that already had it.
     for id in instances {
         crate::workloads::decide::replica::delete(
@@ -110,7 +115,9 @@ pub(crate) fn node_removed(d: &mut ChangeBuilder<'_>, node: NodeId) {
     for volume in state.volumes_on(node) {
         match volume.state {
             _ if volume.owner().is_some() => delete_record(d, volume),
-            VolumeState::Available => mark_lost(d, volume, "the node was removed"),
+            VolumeState::Available | VolumeState::RolledBack => {
+                mark_lost(d, volume, "the node was removed")
+            }
             VolumeState::Replaced => set_state(d, volume, VolumeState::Abandoned),
             VolumeState::Lost | VolumeState::Abandoned => {}
         }

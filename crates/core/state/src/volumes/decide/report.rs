@@ -1,11 +1,12 @@
 //! Reconciles the managed volumes that a node reports at registration with the stored records, to
-//! detect lost, recovered and outdated copies.
+//! detect lost, recovered, rolled-back and outdated copies.
 
 use std::collections::BTreeSet;
 
 use prism_spec::{image_volume_slot, is_image_volume_of};
 use prism_types::{Id, InstanceId, JobId, NodeId, NodeNo};
 
+use super::rollback::hold_if_older;
 use super::{delete_record, emit, image_volume_users, mark_lost, set_state, store};
 use crate::decide::draft::ChangeBuilder;
 use crate::{Change, ClusterChange, NodeRecord, Registration, State, VolumeRecord, VolumeState};
@@ -27,9 +28,7 @@ pub(crate) fn node_registered(d: &mut ChangeBuilder<'_>, node: &mut NodeRecord) 
             let mut new = VolumeRecord::new(&key, node, size, d.now);
             let old = state.volume_on(&key, node.id);
             match old.filter(|old| old.is_present()) {
-                Some(old) => {
-                    (new.state, new.since, new.removing) = (old.state, old.since, old.removing)
-                }
+                Some(old) => record_known_copy(d, &mut new, old),
                 None => former_ids.extend(record_new_copy(d, &mut new, removed_node)),
             }
             if new.is_available() {
@@ -45,6 +44,17 @@ pub(crate) fn node_registered(d: &mut ChangeBuilder<'_>, node: &mut NodeRecord) 
     crate::workloads::decide::lost_slots::node_registered(d, node, &former_ids);
 }
 
+fn record_known_copy(d: &mut ChangeBuilder<'_>, new: &mut VolumeRecord, old: &VolumeRecord) {
+    (new.state, new.since, new.removing) = (old.state, old.since, old.removing);
+    // A volume that was being removed may have been created again since the last report.
+    if old.is_available() && !old.removing {
+        hold_if_older(d, new, old);
+    } else if old.is_rolled_back() && !hold_if_older(d, new, old) {
+        (new.state, new.since) = (VolumeState::Available, d.now);
+        emit(d, new, "volume.recovered", "is available again");
+    }
+}
+
 fn record_missing(d: &mut ChangeBuilder<'_>, node: &NodeRecord) {
     let state = d.state;
     for volume in state.volumes_on(node.id).filter(|it| it.is_present()) {
@@ -53,7 +63,7 @@ fn record_missing(d: &mut ChangeBuilder<'_>, node: &NodeRecord) {
         }
         if volume.removing || node.offers.volumes_in_cache || has_finished_owner(state, volume) {
             delete_record(d, volume);
-        } else if volume.is_available() {
+        } else if volume.state != VolumeState::Replaced {
             mark_lost(d, volume, "the node no longer has its files");
         } else {
             set_state(d, volume, VolumeState::Abandoned);
@@ -81,14 +91,19 @@ fn record_new_copy(
 ) -> Option<NodeId> {
     let state = d.state;
     let copies = state.volumes.copies(&new.key);
-    let is_lost =
-        |it: &VolumeRecord| it.is_lost() || (it.is_available() && Some(it.node) == removed_node);
+    let is_lost = |it: &VolumeRecord| match it.state {
+        VolumeState::Lost => true,
+        VolumeState::Available | VolumeState::RolledBack => Some(it.node) == removed_node,
+        VolumeState::Replaced | VolumeState::Abandoned => false,
+    };
     // A node that joins again under a new ID usually keeps its name.
     let previous = state.volumes.get(&new.key, new.node).or_else(|| {
         let same_node_name = copies.iter().filter(|it| it.node_name == new.node_name);
         same_node_name.max_by_key(|it| it.since)
     });
-    let has_available_copy = copies.iter().any(|it| it.is_available() && !is_lost(it));
+    let has_available_copy = copies
+        .iter()
+        .any(|it| (it.is_available() || it.is_rolled_back()) && !is_lost(it));
     let latest_loss = copies
         .iter()
         .filter(|it| is_lost(it))
@@ -103,7 +118,9 @@ fn record_new_copy(
         if lost.node != new.node {
             delete_record(d, lost);
         }
-        emit(d, new, "volume.recovered", "is available again");
+        if !hold_if_older(d, new, lost) {
+            emit(d, new, "volume.recovered", "is available again");
+        }
         return previous.map(|previous| previous.node);
     }
     if (has_available_copy || latest_loss.is_some())

@@ -1,89 +1,15 @@
-//! Handlers for repositories and the list of their backups.
+//! Handlers for the list of backups.
 
 use axum::body::Body;
 use axum::http::Response;
-use prism_api::{BUCKET_VARIABLES, BackupView, Page, RepositoryBody, RepositoryView};
-use prism_state::{BackupCommand, BackupRecord, Command, RepositoryRecord, State};
+use prism_api::{BackupView, Page};
+use prism_state::{BackupCommand, BackupRecord, Command, State};
 
-use super::access::{self, is_visible, parse_name};
+use super::access::{self, is_visible};
 use crate::app::App;
-use crate::backups::RepositoryCredentials;
-use crate::handler::api_error::{ApiError, ApiResult};
+use crate::handler::api_error::ApiResult;
 use crate::handler::api_request::ApiRequest;
 use crate::handler::{list, response};
-
-fn repository_view(
-    state: &State,
-    request: &ApiRequest,
-    record: &RepositoryRecord,
-) -> RepositoryView {
-    RepositoryView {
-        name: record.name.clone(),
-        location: request
-            .is_admin_everywhere()
-            .then(|| record.location.to_string()),
-        is_default: state
-            .find_repository(None)
-            .is_ok_and(|it| it.name == record.name),
-        created: record.created,
-    }
-}
-
-pub(super) async fn list_repositories(
-    app: &App,
-    request: &ApiRequest,
-) -> ApiResult<Response<Body>> {
-    let views =
-        |s: &State| Vec::from_iter(s.repositories().map(|it| repository_view(s, request, it)));
-    let all = app.control.read(views).await;
-    response::json(&list::paginate(request, all, "rp", |it| {
-        it.name.to_string()
-    })?)
-}
-
-pub(super) async fn put_repository(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
-    let (service, name) = (app.backups()?, parse_name(request.param("name")?)?);
-    let body: RepositoryBody = request.json()?;
-    let variables = body.variables.unwrap_or_default();
-    if variables
-        .keys()
-        .any(|it| !BUCKET_VARIABLES.contains(&it.as_str()))
-    {
-        return Err(ApiError::invalid(format!(
-            "variables: expected only {}",
-            BUCKET_VARIABLES.join(", ")
-        )));
-    }
-    let credentials = RepositoryCredentials {
-        passphrase: body.passphrase,
-        variables,
-    };
-    let command = service
-        .prepare_repository(&name, &body.location, credentials)
-        .await?;
-    // A stored idempotency key would include a fast digest of the passphrase.
-    app.propose_step(request, Command::Backup(command)).await?;
-    if let Err(why) = service.read_catalog(&name).await {
-        request.effect.warn(&format!(
-            "cannot list the repository's backups yet: {}",
-            why.message
-        ));
-    }
-    let view = |s: &State| {
-        s.find_repository(Some(name.as_str()))
-            .map(|it| repository_view(s, request, it))
-    };
-    response::json(&app.control.read(view).await?)
-}
-
-pub(super) async fn remove_repository(
-    app: &App,
-    request: &ApiRequest,
-) -> ApiResult<Response<Body>> {
-    let command = BackupCommand::RemoveRepository(parse_name(request.param("name")?)?);
-    app.propose(request, Command::Backup(command)).await?;
-    Ok(response::no_content())
-}
 
 pub(super) fn backup_view(state: &State, record: &BackupRecord) -> BackupView {
     BackupView {
@@ -96,6 +22,10 @@ pub(super) fn backup_view(state: &State, record: &BackupRecord) -> BackupView {
         files: record.files,
         earlier_volume: state.is_of_earlier_volume(record),
         repository_lost: state.is_backup_lost(record),
+        generation: Some(record.generation).filter(|it| *it > 0),
+        verified: record.integrity.verified,
+        damaged: Some(record.integrity.is_damaged),
+        before_shrink: Some(record.is_before_shrink),
     }
 }
 
@@ -153,5 +83,11 @@ pub(super) async fn delete_backup(app: &App, request: &ApiRequest) -> ApiResult<
     let command = Command::Backup(BackupCommand::DeleteBackup(Box::new(backup.key.clone())));
     let unlist = async move { app.propose_step(request, command).await.map(drop) };
     service.delete_backup(backup, Box::pin(unlist)).await?;
+    Ok(response::no_content())
+}
+
+pub(super) async fn accept(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
+    let command = BackupCommand::Accept(access::subject(app, request).await?);
+    app.propose(request, Command::Backup(command)).await?;
     Ok(response::no_content())
 }

@@ -5,15 +5,19 @@ pub(crate) mod archives;
 mod catalog;
 mod nodes;
 pub(crate) mod operations;
+mod repositories;
 mod requests;
 mod schedules;
 
 use crate::handler::registry::{Handler, handlers};
 
 pub(crate) static HANDLERS: &[Handler] = handlers! { |app, request|
-    RepositoryList => catalog::list_repositories(app, &request),
-    RepositoryPut => catalog::put_repository(app, &request),
-    RepositoryRemove => catalog::remove_repository(app, &request),
+    RepositoryList => repositories::list_repositories(app, &request),
+    RepositoryPut => repositories::put_repository(app, &request),
+    RepositoryRemove => repositories::remove_repository(app, &request),
+    RepositoryCheck => repositories::check(app, &request),
+    RepositoryPassphrase => repositories::change_passphrase(app, &request),
+    VolumeAccept => catalog::accept(app, &request),
     BackupList => catalog::list_backups(app, &request),
     VolumeBackup => requests::back_up(app, &request),
     VolumeBackupDelete => catalog::delete_backup(app, &request),

@@ -46,6 +46,7 @@ fn view(request: &ApiRequest, policy: &BackupPolicy) -> BackupScheduleView {
         cron,
         time_zone,
         keep: policy.retention.last,
+        keep_hourly: Some(policy.retention.hourly),
         keep_daily: policy.retention.daily,
         keep_weekly: policy.retention.weekly,
         keep_monthly: policy.retention.monthly,
@@ -97,19 +98,25 @@ fn timing(body: &BackupScheduleBody) -> ApiResult<BackupTiming> {
     }
 }
 
-fn retention(body: &BackupScheduleBody) -> BackupRetention {
+fn retention(state: &State, body: &BackupScheduleBody) -> BackupRetention {
     let counts = [
         body.keep,
+        body.keep_hourly,
         body.keep_daily,
         body.keep_weekly,
         body.keep_monthly,
     ];
     if counts.iter().all(Option::is_none) {
-        return BackupRetention::default();
+        let mut default = BackupRetention::default();
+        if state.data_format() < prism_state::DataFormat::Turns {
+            default.hourly = 0;
+        }
+        return default;
     }
-    let [last, daily, weekly, monthly] = counts.map(Option::unwrap_or_default);
+    let [last, hourly, daily, weekly, monthly] = counts.map(Option::unwrap_or_default);
     BackupRetention {
         last,
+        hourly,
         daily,
         weekly,
         monthly,
@@ -132,7 +139,7 @@ pub(super) async fn put(app: &App, request: &ApiRequest) -> ApiResult<Response<B
         Ok(BackupPolicy {
             scope: scope.clone(),
             timing: timing(&body)?,
-            retention: retention(&body),
+            retention: retention(s, &body),
             recover_after: duration("recover_after", body.recover_after.as_deref())?,
             repository: s.find_repository(body.repository.as_deref())?.name.clone(),
             hook: body.hook.clone(),

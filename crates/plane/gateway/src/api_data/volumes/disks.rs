@@ -110,6 +110,7 @@ fn view(
             (!is_old).then(|| format!("workload {}", workload.name)),
         )),
         backup: (!is_old).then(|| backup_health(state, subject, size.is_some(), now)),
+        rolled_back: None,
         message,
     }
 }

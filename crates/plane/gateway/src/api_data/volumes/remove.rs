@@ -18,7 +18,7 @@ pub(crate) async fn remove(app: &App, request: &ApiRequest) -> ApiResult<Respons
     let (namespace, key) = namespace_and_key(app, request).await?;
     let _turn = app.volumes.lock().await;
     let volume = app.control.read(|s| removable(s, request, &key)).await?;
-    if volume.is_lost() {
+    if !volume.is_present() {
         let lost = app.control.read(|s| s.volume_loss(&volume)).await;
         let command = Command::Volume(VolumeCommand::Abandon(vec![lost]));
         app.propose_step(request, command).await?;

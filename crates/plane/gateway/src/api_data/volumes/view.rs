@@ -29,7 +29,8 @@ pub(super) fn view(
     let (status, message) = match volume.state {
         VolumeState::Available if is_offline => (VolumeStatus::Offline, None),
         VolumeState::Available => (VolumeStatus::Available, None),
-        VolumeState::Lost | VolumeState::Abandoned => (
+        // Released clients know no other status.
+        VolumeState::Lost | VolumeState::Abandoned | VolumeState::RolledBack => (
             VolumeStatus::Lost,
             Some(state.volume_loss(volume).explain()),
         ),
@@ -72,6 +73,7 @@ pub(super) fn view(
                 now,
             )
         }),
+        rolled_back: volume.is_rolled_back().then_some(true),
         message,
     }
 }
@@ -88,8 +90,15 @@ pub(super) fn backup_health(
         last: state
             .latest_backup(&subject)
             .filter(|it| !(it.is_final && exists))
-            .filter(|it| !state.is_backup_lost(it))
+            .filter(|it| !state.is_backup_lost(it) && !it.integrity.is_damaged)
             .map(|it| it.time),
+        verified: state
+            .backups_of(&subject)
+            .iter()
+            .rev()
+            .take_while(|it| !(it.is_final && exists))
+            .filter_map(|it| it.integrity.verified)
+            .max(),
         next: status.as_ref().map(|it| it.next),
         overdue: status.is_some_and(|it| it.is_overdue),
         error: state.backup_error(&subject).map(str::to_owned),
@@ -113,6 +122,7 @@ fn offered(node: &NodeRecord) -> impl Iterator<Item = VolumeView> {
             node_id: Some(node.id),
             users: None,
             backup: None,
+            rolled_back: None,
             message: None,
         })
 }

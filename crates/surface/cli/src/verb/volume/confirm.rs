@@ -18,7 +18,11 @@ pub(super) async fn replacement(
         return Ok(());
     }
     match server.call(routes::VolumeGet.at(name)).await {
-        Ok(volume) if matches!(volume.state, Some(VolumeStatus::Lost)) => return Ok(()),
+        Ok(volume)
+            if volume.state == Some(VolumeStatus::Lost) && volume.rolled_back != Some(true) =>
+        {
+            return Ok(());
+        }
         Err(why) if why.reason() == Some(Reason::NotFound) => return Ok(()),
         // A token may be allowed to replace a volume that it cannot read.
         Err(why) if why.reason() != Some(Reason::Forbidden) => return Err(why),

@@ -46,14 +46,17 @@ pub(super) fn backup_table(items: Vec<BackupView>) -> Table {
         ("size", Column::Right),
         ("files", Column::ExtraRight),
         ("repository", Column::Cut),
+        ("verified", Column::IfUsed),
         ("note", Column::IfUsed),
     ]);
     for it in items {
-        let note = match (it.repository_lost, it.earlier_volume) {
-            (true, _) => "repository lost",
-            (false, true) => "earlier volume",
-            (false, false) => "",
-        };
+        let notes = [
+            (it.repository_lost, "repository lost"),
+            (it.damaged == Some(true), "damaged"),
+            (it.earlier_volume, "earlier volume"),
+            (it.before_shrink == Some(true), "kept: the next one shrank"),
+        ];
+        let note = notes.into_iter().find(|it| it.0).map_or("", |it| it.1);
         table.row([
             it.id.chars().take(12).collect::<String>(),
             it.volume,
@@ -66,6 +69,9 @@ pub(super) fn backup_table(items: Vec<BackupView>) -> Table {
             human::size(it.bytes),
             human::count(it.files),
             it.repository.to_string(),
+            it.verified
+                .map(|at| human::age(at, now()))
+                .unwrap_or_default(),
             note.to_owned(),
         ]);
     }
@@ -100,6 +106,10 @@ fn operation_table(items: Vec<VolumeOperationView>) -> Table {
     table
 }
 
+pub(super) fn verified_age(verified: Option<TimeMs>) -> String {
+    verified.map_or_else(|| "not yet".to_owned(), |at| human::age(at, now()))
+}
+
 pub(super) fn backup_age(health: &BackupHealth, now: TimeMs) -> String {
     let age = health
         .last
@@ -130,6 +140,7 @@ mod tests {
             let health = BackupHealth {
                 last,
                 next: None,
+                verified: None,
                 overdue,
                 error,
             };

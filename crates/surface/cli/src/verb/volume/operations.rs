@@ -125,3 +125,13 @@ pub(super) async fn delete_backup(
     out.note(&format!("deleted backup {id} of {name}"));
     Ok(Exit::Ok)
 }
+
+pub(super) async fn accept(
+    name: &str,
+    server: &Server,
+    out: &CliOutput,
+) -> Result<(), crate::exit::Failure> {
+    server.request(routes::VolumeAccept.at(name)).await?;
+    out.note(&format!("accepted the present files of volume {name}"));
+    Ok(())
+}

@@ -39,9 +39,12 @@ pub struct ScheduleArgs {
     /// Repository to write to [default: the first one added]
     #[arg(long)]
     repository: Option<String>,
-    /// Keep the newest N backups [default without any --keep option: 7, and 7 daily, 4 weekly, 6 monthly]
+    /// Keep the newest N backups [default without any --keep option: 7, and 24 hourly, 7 daily, 4 weekly, 6 monthly]
     #[arg(long, value_name = "N")]
     keep: Option<u32>,
+    /// Keep the last backup of N hours
+    #[arg(long, value_name = "N")]
+    keep_hourly: Option<u32>,
     /// Keep the last backup of N days
     #[arg(long, value_name = "N")]
     keep_daily: Option<u32>,
@@ -70,6 +73,7 @@ pub(super) async fn set(
         time_zone: args.time_zone,
         repository: args.repository,
         keep: args.keep,
+        keep_hourly: args.keep_hourly,
         keep_daily: args.keep_daily,
         keep_weekly: args.keep_weekly,
         keep_monthly: args.keep_monthly,

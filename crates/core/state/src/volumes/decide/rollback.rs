@@ -1,0 +1,138 @@
+//! Holds a volume whose files have gone back in time, as they do when a node returns from a disk
+//! snapshot. Serving them would hide the loss, and their backups would displace the newer ones.
+
+use std::collections::BTreeMap;
+
+use prism_types::{InstanceRole, NodeId, Reason};
+
+use super::{emit, store};
+use crate::decide::draft::ChangeBuilder;
+use crate::instances::decide::instance;
+use crate::{
+    BackupRecord, Change, DataFormat, DataSubject, InstanceRecord, Node, NodeRecord, State,
+    VolumeChange, VolumeRecord, VolumeState,
+};
+
+/// Holds a reported copy if it is older than `known`. It keeps the known generations, so that the
+/// hold ends by itself if the newer files come back.
+pub(super) fn hold_if_older(
+    d: &mut ChangeBuilder<'_>,
+    new: &mut VolumeRecord,
+    known: &VolumeRecord,
+) -> bool {
+    if d.state.data_format() < DataFormat::Turns || new.generations() >= known.generations() {
+        return false;
+    }
+    (new.generation, new.backup_generation) = known.generations();
+    new.state = VolumeState::RolledBack;
+    if !known.is_rolled_back() {
+        new.since = d.now;
+        emit(
+            d,
+            new,
+            "volume.rolled_back",
+            "went back in time and is held",
+        );
+    }
+    true
+}
+
+/// Deletes the replicas whose volumes this registration holds. Their controllers would do so too,
+/// but only after the handshake had let them start.
+pub(crate) fn stop_users(d: &mut ChangeBuilder<'_>, node: &Node) {
+    let held = d.changes.iter().filter_map(|change| match change {
+        Change::Volume(VolumeChange::Put(it)) if it.is_rolled_back() => {
+            Some(DataSubject::Volume(it.key.clone()))
+        }
+        _ => None,
+    });
+    let (state, held) = (d.state, Vec::from_iter(held));
+    for user in state.instances_on(node).filter(|it| {
+        !held.is_empty()
+            && it.is_workload()
+            && it.role != InstanceRole::Prefetch
+            && !it.is_deleted()
+            && state.uses_any(it, &held)
+    }) {
+        let user = InstanceRecord {
+            disconnected: false,
+            ..user.clone()
+        };
+        let why = "its volume went back in time";
+        instance::delete(d, &user, Some(Reason::Cancelled), why);
+    }
+}
+
+/// Holds the volumes for which a repository has backups that this cluster wrote but does not
+/// remember. The cluster's state has then gone back in time together with the volume.
+pub(crate) fn hold_behind_backups(d: &mut ChangeBuilder<'_>, listed: &[BackupRecord]) {
+    let mut held = BTreeMap::<&str, VolumeRecord>::new();
+    for backup in listed {
+        if let Some((volume, generations)) = volume_behind(d.state, backup) {
+            let record = held.entry(&volume.key).or_insert_with(|| volume.clone());
+            (record.generation, record.backup_generation) = record.generations().max(generations);
+            (record.state, record.since) = (VolumeState::RolledBack, d.now);
+        }
+    }
+    let description = "is older than its latest backup and is held";
+    for volume in held.values() {
+        emit(d, volume, "volume.rolled_back", description);
+    }
+    store_with_offers(d, held.into_values().collect());
+}
+
+fn volume_behind<'a>(
+    state: &'a State,
+    backup: &BackupRecord,
+) -> Option<(&'a VolumeRecord, (u64, u64))> {
+    let DataSubject::Volume(key) = &backup.key.subject else {
+        return None;
+    };
+    let volume = state.volume_on(key, state.data_node(&backup.key.subject)?)?;
+    let generations = (backup.volume_generation?, backup.generation);
+    let known = state.backups_of(&backup.key.subject);
+    let is_forgotten = state.owns_backup(backup)
+        && backup.time >= volume.since
+        && known.iter().all(|it| it.generation < backup.generation);
+    (is_forgotten && volume.generations() < generations).then_some((volume, generations))
+}
+
+/// Puts held copies back into use with the files that they have.
+pub(crate) fn accept(d: &mut ChangeBuilder<'_>, held: &[&VolumeRecord]) {
+    let (state, mut accepted) = (d.state, Vec::new());
+    for volume in held {
+        if let Some(node) = state.node(volume.node) {
+            let description = format!("was accepted with its older files {}", d.by_caller());
+            emit(d, volume, "volume.accepted", &description);
+            accepted.push(VolumeRecord::new(
+                &volume.key,
+                node.record(),
+                volume.size,
+                d.now,
+            ));
+        }
+    }
+    store_with_offers(d, accepted);
+}
+
+/// A node's offers must list exactly its available volumes.
+fn store_with_offers(d: &mut ChangeBuilder<'_>, volumes: Vec<VolumeRecord>) {
+    let (state, mut nodes) = (d.state, BTreeMap::<NodeId, NodeRecord>::new());
+    for volume in volumes {
+        let Some(node) = state.node(volume.node).map(Node::record) else {
+            continue;
+        };
+        let offers = &mut nodes.entry(node.id).or_insert_with(|| node.clone()).offers;
+        if volume.is_available() {
+            offers.replaced_volumes.remove(&volume.key);
+            offers
+                .managed_volumes
+                .insert(volume.key.clone(), volume.size);
+        } else {
+            offers.managed_volumes.remove(&volume.key);
+            offers.replaced_volumes.insert(volume.key.clone());
+        }
+        store(d, volume);
+    }
+    nodes.into_values().for_each(|node| d.put_node(node));
+}

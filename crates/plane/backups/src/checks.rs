@@ -1,0 +1,148 @@
+//! Checks repositories every day, after signs of damage, and when a user asks.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use prism_gateway::backups::OperationProgress;
+use prism_protocol::data_tasks::{CheckScope, DataOutcome, DataProgress, DataTaskSpec};
+use prism_state::{
+    BackupCommand, BackupIntegrity, CATALOG_BATCH_MAX, CheckFindings, CheckKind, DataFormat, State,
+};
+use prism_types::{Reason, Rejection};
+use tokio::time::{Instant, sleep};
+
+use crate::{Backups, RepositoryPart, catalog, generations};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const SCAN_INTERVAL: Duration = Duration::from_secs(60);
+
+pub(crate) async fn watch(service: Arc<Backups>) {
+    let (control, mut due) = (&service.control, VecDeque::new());
+    let mut scanned: Option<Instant> = None;
+    loop {
+        sleep(POLL_INTERVAL).await;
+        if due.is_empty() && scanned.is_none_or(|at| at.elapsed() >= SCAN_INTERVAL) {
+            for part in control.read(State::written_parts).await.keys() {
+                // The next scan tries again, and the part's next backup or check reports the error.
+                let _ = generations::list_once(&service, part).await;
+            }
+            due.extend(control.read(|state| state.due_checks(control.now())).await);
+            scanned = Some(Instant::now());
+        }
+        if control.read(State::data_format).await < DataFormat::Turns {
+            continue;
+        }
+        let next = control.read(State::requested_check).await;
+        let next = next
+            .or_else(|| Some((service.suspect.lock().pop_first()?, CheckKind::Repair)))
+            .or_else(|| Some((due.pop_front()?, CheckKind::Scheduled)));
+        if let Some((part, kind)) = next
+            && let Err(error) = check_and_record(&service, part, kind).await
+        {
+            tracing::warn!(%error, "could not record the check of a repository");
+        }
+    }
+}
+
+/// Whether the part has a backup that cannot be restored. A prune would then fail.
+pub(crate) fn has_damage(state: &State, (name, namespace): &RepositoryPart) -> bool {
+    let mut backups = state.backups_in(name, namespace);
+    backups.any(|it| it.integrity.is_damaged)
+}
+
+async fn check_and_record(
+    service: &Backups,
+    part: RepositoryPart,
+    kind: CheckKind,
+) -> Result<(), Rejection> {
+    let result = check(service, &part, kind).await;
+    *service.checking.lock() = None;
+    let findings = match result {
+        Err(error) if error.reason == Reason::NotLeader => return Ok(()),
+        Err(error) => {
+            service.forget_key(&part.0, &part.1);
+            CheckFindings {
+                error: Some(error.message),
+                ..CheckFindings::default()
+            }
+        }
+        Ok(findings) => findings,
+    };
+    if findings.damaged_packs > 0 {
+        service.deleted.lock().insert(part.clone());
+    }
+    let command = BackupCommand::FinishCheck {
+        part,
+        kind,
+        findings: Box::new(findings),
+    };
+    service.propose(command).await
+}
+
+async fn check(
+    service: &Backups,
+    part: &RepositoryPart,
+    kind: CheckKind,
+) -> Result<CheckFindings, Rejection> {
+    // Read first, so that a backup that completes during the check does not look missing.
+    let keys = service.control.read(|it| catalog::keys_in(it, part)).await;
+    let outcome = run_task(service, part, kind).await?;
+    let report = outcome.check.unwrap_or_default();
+    for pack in &report.damaged_packs {
+        tracing::warn!(repository = %part.0, namespace = ?part.1, pack, "a pack is damaged");
+    }
+    let found = BTreeMap::from_iter(report.snapshots.iter().map(|it| (&it.id, it)));
+    let results = Vec::from_iter(keys.into_iter().map(|key| {
+        let snapshot = found.get(&key.id);
+        let integrity = BackupIntegrity {
+            is_damaged: snapshot.is_none_or(|it| it.is_damaged),
+            verified: snapshot.and_then(|it| it.verified),
+        };
+        (key, integrity)
+    }));
+    for batch in results.chunks(CATALOG_BATCH_MAX) {
+        let command = BackupCommand::SetIntegrity(batch.to_vec());
+        service.propose(command).await?;
+    }
+    Ok(CheckFindings {
+        bytes: outcome.bytes,
+        damaged_packs: report.damaged_packs.len() as u64,
+        problems: outcome.warnings,
+        error: None,
+    })
+}
+
+async fn run_task(
+    service: &Backups,
+    (name, namespace): &RepositoryPart,
+    kind: CheckKind,
+) -> Result<DataOutcome, Rejection> {
+    let access = match service.access(name, namespace.clone(), false).await {
+        // The repository exists without this part, so all the part's backups are missing.
+        Err(error) if error.reason == Reason::NotFound => return Ok(DataOutcome::default()),
+        access => access?,
+    };
+    let scope = match kind {
+        CheckKind::Repair => CheckScope::Damaged,
+        CheckKind::Scheduled => CheckScope::Share,
+        CheckKind::Requested(_) => CheckScope::All,
+    };
+    let report = |progress: DataProgress| {
+        let progress = OperationProgress {
+            phase: namespace.as_ref().map_or_else(
+                || "the cluster's backups".to_owned(),
+                |it| format!("namespace {it}"),
+            ),
+            bytes: progress.bytes,
+            total_bytes: progress.total_bytes,
+        };
+        *service.checking.lock() = Some((name.clone(), progress));
+    };
+    let (node, spec) = (
+        service.server_node().await?,
+        DataTaskSpec::Check(access, scope),
+    );
+    let task = service.control.start_data_task(node, spec).await?;
+    task.finish(&report).await
+}

@@ -1,0 +1,89 @@
+//! Gives each backup a generation, and stores it with the volume before the backup is written.
+//!
+//! A volume with a lower generation than one of its backups has therefore gone back in time.
+
+use std::time::Duration;
+
+use prism_protocol::rpc;
+use prism_state::{DataFormat, DataSubject, OperationRecord, State};
+use prism_types::{NodeId, Reason, Rejection};
+
+use crate::{Backups, Operation, RepositoryPart, catalog, pruning};
+
+const REPORT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// See [`prism_state::BackupRecord::generation`] and its `volume_generation`.
+#[derive(Clone, Copy)]
+pub(crate) struct Generation {
+    pub backup: u64,
+    pub volume: Option<u64>,
+}
+
+/// Lists a part once in each leadership. If the cluster's state has itself returned from a disk
+/// snapshot, only the repository knows of the latest backups.
+pub(crate) async fn list_once(service: &Backups, part: &RepositoryPart) -> Result<(), Rejection> {
+    let since = |state: &State| {
+        pruning::start_time(state, part).filter(|_| state.data_format() >= DataFormat::Turns)
+    };
+    if !service.listed.lock().contains(part)
+        && let Some(since) = service.control.read(since).await
+    {
+        let session = service.session(&part.0).await?;
+        let _listing = session.listing.lock().await;
+        if !service.listed.lock().contains(part) {
+            catalog::read_part(service, part, since).await?;
+            service.listed.lock().insert(part.clone());
+        }
+    }
+    Ok(())
+}
+
+/// Fails if the volume has gone back in time. A node that cannot store the generation, because it
+/// is older or its disk is full, still gets its backup.
+pub(crate) async fn advance(
+    op: &Operation,
+    node: NodeId,
+    subject: &DataSubject,
+) -> Result<Generation, Rejection> {
+    let control = &op.service.control;
+    let mut next = Generation {
+        backup: control.read(|it| it.next_backup_generation(subject)).await,
+        volume: None,
+    };
+    let DataSubject::Volume(key) = subject else {
+        return Ok(next);
+    };
+    let find = |state: &State| -> Result<_, Rejection> {
+        state.require_data_node(subject)?;
+        let format = state.node(node).map(|it| it.record().facts.data_format);
+        let can_store = format.is_some_and(|it| DataFormat::from_reported(it) >= DataFormat::Turns);
+        let volume = state.volume_on(key, node).filter(|_| can_store);
+        Ok(volume.map(|it| (it.generation, it.backup_generation)))
+    };
+    let Some((copy, known)) = control.read(find).await?.filter(|_| next.backup > 0) else {
+        return Ok(next);
+    };
+    let client = control.node(node).ok_or_else(|| {
+        Rejection::retryable(
+            Reason::Lost,
+            format!("the node of {subject} is not connected"),
+        )
+    })?;
+    let call = rpc::SetBackupGeneration {
+        key: key.clone(),
+        known,
+        generation: next.backup,
+    };
+    match client.call(call).await {
+        Err(error) if error.reason == Reason::Pressure => return Ok(next),
+        other => other?,
+    }
+    let is_reported = |state: &State, _: &OperationRecord| {
+        let volume = state.volume_on(key, node);
+        volume.is_some_and(|it| it.backup_generation >= next.backup)
+    };
+    if op.wait_until(REPORT_TIMEOUT, &is_reported).await {
+        next.volume = Some(copy);
+    }
+    Ok(next)
+}

@@ -22,7 +22,13 @@ const SAME_RING_ALLOWED: &[(&str, &[&str])] = &[
     ("prism-agents", &["prism-types"]),
     (
         "prism-app",
-        &["prism-types", "prism-spec", "prism-detect", "prism-stack"],
+        &[
+            "prism-types",
+            "prism-spec",
+            "prism-detect",
+            "prism-dockerfile",
+            "prism-stack",
+        ],
     ),
     ("prism-diagnostics", &["prism-types"]),
     ("prism-detect", &["prism-dockerfile"]),

@@ -72,6 +72,8 @@ wire! {
         pub source: Option<String>,
         /// The directory of the image that holds the code. A volume that would hide it is refused.
         pub code_directory: Option<String>,
+        /// Relative paths in that directory that hold code. A volume that would hide one is refused too.
+        pub code_paths: Option<Vec<String>>,
         /// The image's web port. Default: 8000.
         pub port: Option<u16>,
         /// Whether the source has no web process.
@@ -104,6 +106,7 @@ impl From<AppRelease> for AppReleaseBody {
             commit: release.commit,
             source: release.source,
             code_directory: release.code_directory,
+            code_paths: Some(release.code_paths),
             port: release.port,
             workers_only: Some(release.workers_only),
             release_command: release.release_command,
@@ -119,6 +122,7 @@ impl From<AppReleaseBody> for AppRelease {
             commit: body.commit,
             source: body.source,
             code_directory: body.code_directory,
+            code_paths: body.code_paths.unwrap_or_default(),
             port: body.port,
             workers_only: body.workers_only.unwrap_or(false),
             release_command: body.release_command,

@@ -218,6 +218,7 @@ pub fn release_of(image: String, exposed: &[String], recipe: &BuildRecipe) -> Ap
         workers_only: !recipe.has_web && port.is_none(),
         release_command: recipe.release.clone(),
         processes: recipe.processes.clone(),
+        code_paths: recipe.code_paths.clone(),
         ..AppRelease::default()
     }
 }

@@ -13,7 +13,7 @@ mod volumes;
 
 pub use addon::{Addon, AddonKind, addons, pin_addon_images};
 pub use build::{BuildSettings, WEB_PORTS, release_of, source_digest};
-pub use private_files::holds_credentials;
+pub use private_files::{holds_credentials, is_example};
 pub use translate::{AppDefinition, sets_variable};
 
 use prism_spec::{AppSettings, SpecError, TextPosition};

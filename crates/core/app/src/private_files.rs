@@ -1,5 +1,6 @@
 //! Recognises the files of a source that must not reach its image.
 
+const EXAMPLE_LABELS: [&str; 3] = ["example", "sample", "template"];
 const CREDENTIAL_NAMES: &[&str] = &[
     ".aws",
     ".envrc",
@@ -32,5 +33,12 @@ fn is_env_file(name: &str) -> bool {
     let label = name
         .strip_suffix(".env")
         .or_else(|| name.strip_prefix(".env")?.strip_prefix(['.', '-', '_']));
-    label.is_some_and(|label| !["example", "sample", "template"].contains(&label))
+    label.is_some_and(|label| !EXAMPLE_LABELS.contains(&label))
+}
+
+/// Whether a path names an example of a file, such as `.env.example`.
+pub fn is_example(path: &str) -> bool {
+    let name = path.rsplit('/').next().unwrap_or(path);
+    name.split(['.', '-', '_'])
+        .any(|word| EXAMPLE_LABELS.contains(&word))
 }

@@ -58,3 +58,12 @@ pub(crate) fn without_web_fields() -> AppSettings {
         "scale": null, "args": null, "entrypoint": [], "health": "none",
     }))
 }
+
+/// Whether the fields describe a process that has neither a port nor a health check.
+pub(crate) fn is_unwatched(fields: &AppSettings) -> bool {
+    let is_unchecked = match fields.get("health") {
+        Value::Null => fields.get("env")["PORT"].is_null(),
+        health => health == "none",
+    };
+    is_unchecked && fields.get("publish").is_null() && fields.get("routes").is_null()
+}

@@ -13,6 +13,9 @@ use crate::{Addon, BuildSettings, addons, entries, exposure, invalid, process, v
 
 /// The memory limit of an add-on that states none.
 const ADDON_MEMORY_LIMIT: Bytes = Bytes::mib(1024);
+/// A process without a port or health check counts as ready at once. Only time shows that it has
+/// got past its imports and connections.
+const UNWATCHED_MIN_HEALTHY: &str = "5s";
 /// Workload fields that Prism sets or that an app cannot have, each with its alternative.
 const REFUSED_FIELDS: [(&str, &str); 6] = [
     (
@@ -221,6 +224,9 @@ impl AppDefinition<'_> {
         if reserves_all {
             defaults["reserve"] = Value::Null;
         }
+        if process::is_unwatched(&stated) {
+            defaults["update"] = json!({"min_healthy": UNWATCHED_MIN_HEALTHY});
+        }
         let mut derived = json!({"workload": name, "namespace": self.namespace});
         if let Some(command) = stated.get("command").as_str() {
             derived["command"] = json!(["sh", "-c", prism_detect::start_script(command)]);
@@ -231,7 +237,7 @@ impl AppDefinition<'_> {
         }
         let mounts = entries(stated.get("volumes"))
             .into_iter()
-            .map(|it| volumes::expand(self.name, it, self.release.code_directory.as_deref()));
+            .map(|it| volumes::expand(self.name, it, self.release));
         let mounts = mounts.collect::<Result<Vec<_>, _>>()?;
         derived["volumes"] = json!((!mounts.is_empty()).then_some(mounts));
         let layers = [AppSettings::of(defaults), stated, AppSettings::of(derived)];

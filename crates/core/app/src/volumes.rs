@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use prism_spec::{NamedVolume, SpecError, VolumePath, WorkloadSpec};
+use prism_spec::{AppRelease, NamedVolume, SpecError, VolumePath, WorkloadSpec};
 use prism_types::{Bytes, Name};
 use serde_json::{Value, json};
 
@@ -21,8 +21,8 @@ pub(crate) fn managed(app: &Name, purpose: &str, at: &str) -> Value {
     json!({"name": volume_name(app, purpose), "at": at, "size": UNLIMITED, "keep": true})
 }
 
-/// Expands `PATH` and `{at: PATH}`, which must not cover the directory `code`. Other entries have their meaning in a workload file.
-pub(crate) fn expand(app: &Name, entry: Value, code: Option<&str>) -> Result<Value, SpecError> {
+/// Expands `PATH` and `{at: PATH}`, which must not cover the release's code. Other entries have their meaning in a workload file.
+pub(crate) fn expand(app: &Name, entry: Value, release: &AppRelease) -> Result<Value, SpecError> {
     let is_managed = entry["name"].is_null() && entry["path"].is_null();
     let stated = entry["at"].as_str().map(VolumePath::parse);
     let short = entry
@@ -39,12 +39,7 @@ pub(crate) fn expand(app: &Name, entry: Value, code: Option<&str>) -> Result<Val
     }
     let parts = Vec::from_iter(path.split('/').filter(|it| !matches!(*it, "" | ".")));
     let at = format!("/{}", parts.join("/"));
-    if let Some(code) = code.filter(|code| Path::new(code).starts_with(&at)) {
-        let message = format!(
-            "a volume at {at} would hide the code of every later deploy; name a file or a directory inside it, such as {code}/data"
-        );
-        return Err(invalid("volumes", message));
-    }
+    check_code_stays_visible(&at, release)?;
     let mut volume = managed(app, &at, &at);
     if file {
         volume["file"] = true.into();
@@ -54,6 +49,25 @@ pub(crate) fn expand(app: &Name, entry: Value, code: Option<&str>) -> Result<Val
         volume[key] = value.clone();
     }
     Ok(volume)
+}
+
+fn check_code_stays_visible(at: &str, release: &AppRelease) -> Result<(), SpecError> {
+    let Some(code) = &release.code_directory else {
+        return Ok(());
+    };
+    let is_hidden = |path: &&String| Path::new(code).join(path).starts_with(at);
+    let message = if Path::new(code).starts_with(at) {
+        format!(
+            "a volume at {at} would hide the code of every later deploy; name a file or a directory inside it, such as {code}/data"
+        )
+    } else if let Some(path) = release.code_paths.iter().find(is_hidden) {
+        format!(
+            "a volume at {at} would hide every later version of the code in {path}; name the data's own file or directory, or add {path} to .dockerignore if it is not code"
+        )
+    } else {
+        return Ok(());
+    };
+    Err(invalid("volumes", message))
 }
 
 pub(crate) fn lift_limits(spec: &mut WorkloadSpec) {

@@ -213,11 +213,15 @@ fn a_volume_cannot_hide_the_code() {
     let dockerfile = "FROM a AS base\nWORKDIR /srv/app\nCOPY . .\nFROM base";
     let release = AppRelease {
         code_directory: prism_app::BuildSettings::default().code_directory(dockerfile, None),
+        code_paths: vec!["main.py".to_owned(), "src/shop".to_owned()],
         ..release()
     };
     for (path, is_allowed) in [
         ("/srv", false),
         ("/srv/app/", false),
+        ("/srv/app/main.py", false),
+        ("/srv/app/src", false),
+        ("/srv/app/src/shop/db.sqlite3", true),
         ("/srv/app/data", true),
     ] {
         assert_eq!(
@@ -234,4 +238,14 @@ fn flags_can_turn_the_network_off_and_on() {
         let listed = web(&json!({"network": [rule], "build": {"network": [rule]}}));
         assert_eq!(listed, web(&json!({"network": rule})));
     }
+}
+
+#[test]
+fn a_process_without_a_port_must_run_for_seconds_before_it_counts() {
+    let waits = |settings| {
+        let all = translate(&settings, &with_worker()).unwrap();
+        Vec::from_iter(all.iter().map(|it| it.1.policy.update.min_healthy.0))
+    };
+    assert_eq!(waits(json!({})), [250, 5_000]);
+    assert_eq!(waits(json!({"update": {"min_healthy": "1s"}})), [1_000; 2]);
 }

@@ -2,6 +2,7 @@
 
 #![forbid(unsafe_code)]
 
+mod code_paths;
 mod go;
 mod node;
 mod procfile;
@@ -102,6 +103,8 @@ pub struct BuildRecipe {
     pub processes: BTreeMap<String, String>,
     /// Whether the image's command is a web server. If not, only `processes` should run.
     pub has_web: bool,
+    /// The files and directories of the source that hold its program, if the project's type shows them.
+    pub code_paths: Vec<String>,
 }
 
 /// The reason why no Dockerfile can be generated, with a fix.
@@ -142,6 +145,7 @@ pub fn detect(
     recipe
         .choices
         .insert(0, format!("project: {project:?} ({reason})"));
+    recipe.code_paths = code_paths::find(files, project);
     match project {
         ProjectType::Python => python::write(files, options, &mut recipe)?,
         ProjectType::Node => node::write(files, options, &mut recipe)?,

@@ -328,3 +328,15 @@ fn only_code_in_a_known_language_is_a_project() {
         assert_eq!(is_project(&MemoryFiles(&files)), expected, "{files:?}");
     }
 }
+
+#[test]
+fn the_code_is_the_top_files_and_the_directories_of_the_projects_language() {
+    let found = recipe(&[
+        ("Procfile", "web: python app.py"),
+        ("app.py", ""),
+        ("requirements.txt", ""),
+        ("src/shop/views.py", ""),
+        ("uploads/widget.js", ""),
+    ]);
+    assert_eq!(found.code_paths, ["app.py", "src/shop"]);
+}

@@ -1,5 +1,5 @@
 //! TLS configuration for inspecting an unverified server's certificate. The result is only a hint; never send
-//! data over such a connection.
+//! private data over such a connection.
 
 use std::sync::Arc;
 
@@ -34,7 +34,7 @@ impl ServerCertVerifier for AnyCertVerifier {
 }
 
 /// Builds a client configuration that reads the server's certificate without verifying it. Never
-/// send data over the connection, and use the result only to refrain from an action.
+/// send private data over the connection, and use the result only to warn or to refrain from an action.
 ///
 /// # Errors
 /// Fails if the library lacks TLS 1.3, which is not expected.

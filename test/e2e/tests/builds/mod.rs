@@ -120,6 +120,11 @@ fn a_static_site_has_validators_compression_and_ranges() {
 }
 
 #[test]
+fn a_first_deploy_warns_if_its_https_url_refuses_visitors() {
+    run(AS_ROOT, "refused-visitors");
+}
+
+#[test]
 #[long]
 #[needs(root)]
 fn an_ordinary_account_reuses_cached_steps() {

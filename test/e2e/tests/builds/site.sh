@@ -14,3 +14,6 @@ before=$(etag about) unchanged=$(etag app.js)
 echo ABOUT > web/about.html; touch -r web/index.html web/about.html
 deploy web
 [ "$(etag about)" != "$before" ]; same "$(etag app.js)" "$unchanged"
+
+echo TOKEN=private > web/env.production
+fails 'add env.production to .dockerignore' prismctl deploy web --env-file web/env.production

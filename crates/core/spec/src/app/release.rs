@@ -16,6 +16,8 @@ pub struct AppRelease {
     pub source: Option<String>,
     /// The directory of the image that holds the code, if the Dockerfile shows it.
     pub code_directory: Option<String>,
+    /// The paths in that directory that are known to hold code.
+    pub code_paths: Vec<String>,
     /// The image's web port.
     pub port: Option<u16>,
     /// Whether the source has only processes that serve no port.

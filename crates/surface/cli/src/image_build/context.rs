@@ -106,6 +106,13 @@ impl ContextFiles {
         }
     }
 
+    /// The relative path of `file`, if it would be uploaded although no `!PATH` line asks for that.
+    pub fn uploads_unasked(&self, file: &Path) -> Option<String> {
+        let file = file.canonicalize().ok()?;
+        let path = file.strip_prefix(&self.root).ok()?.to_str()?;
+        (self.files.contains_key(path) && !self.requested.contains(path)).then(|| path.to_owned())
+    }
+
     fn walk(&mut self, rules: &IgnoreRules, filter: ContextFilter) -> io::Result<()> {
         let project = (filter == ContextFilter::Generated)
             .then(|| self.project_paths())

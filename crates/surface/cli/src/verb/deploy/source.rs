@@ -75,6 +75,20 @@ fn suggest_host_image(failure: Failure) -> Failure {
     }
 }
 
+/// Leaving such a file out would not be enough, because the next deploy need not name it.
+fn check_env_files(context: &ContextFiles, files: &[String]) -> Result<(), Failure> {
+    let mut uploaded = files
+        .iter()
+        .filter_map(|file| context.uploads_unasked(Path::new(file)));
+    match uploaded.find(|path| !prism_app::is_example(path)) {
+        None => Ok(()),
+        Some(path) => Err(Failure::usage(format!(
+            "the variables in {path} would also be copied into the image, where the app could serve them"
+        ))
+        .next(format!("add {path} to .dockerignore"))),
+    }
+}
+
 impl SourceBuild {
     pub(super) fn new(
         name: &Name,
@@ -126,6 +140,7 @@ impl SourceBuild {
             ContextFiles::scan(&directory, None, ContextFilter::Generated)?
         };
         context.remove_app_file();
+        check_env_files(&context, &args.settings.variables.env_file)?;
         let recipe = settings.recipe(&context, is_own);
         let recipe = recipe
             .map_err(|e| Failure::invalid(e.0).or_next(detection_hint(&directory, &context)))?;

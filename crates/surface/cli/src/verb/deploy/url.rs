@@ -2,15 +2,17 @@
 
 use std::io;
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use prism_api::{PublishedPortView, RouteView, WorkloadView};
 use prism_app::WEB_PORTS;
-use prism_http::authority;
+use prism_http::{Socket, authority};
 use prism_spec::APP_ORIGIN_LABEL;
 use prism_types::{Backoff, Millis, Reason};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
 
 use crate::exit::Failure;
 use crate::output::CliOutput;
@@ -19,6 +21,7 @@ use crate::server::Server;
 const ANSWER_WAIT: Millis = Millis(30_000);
 /// The wait for ports that may not speak HTTP at all.
 const UNKNOWN_PROTOCOL_WAIT: Millis = Millis(3_000);
+const HANDSHAKE_WAIT: Duration = Duration::from_secs(2);
 const RETRY: Backoff = Backoff::from_millis(10, 500);
 
 struct WebEndpoint {
@@ -120,23 +123,29 @@ impl WebEndpoint {
         )
     }
 
-    /// Returns the status of a GET request. With TLS it only connects, as the certificate may be pending.
+    /// Returns the status of a GET request. The certificate may be pending, so it is not verified,
+    /// and a listener that cannot offer one yet gives `None`.
     async fn probe(&self) -> io::Result<Option<u16>> {
-        let mut stream = match TcpStream::connect((self.node.as_str(), self.port)).await {
+        let stream = match TcpStream::connect((self.node.as_str(), self.port)).await {
             Err(_) if self.host != self.node && !is_loopback(&self.node) => {
                 TcpStream::connect((self.host.as_str(), self.port)).await
             }
             connected => connected,
         }?;
-        if self.is_tls {
-            return Ok(None);
-        }
+        let mut stream: Box<dyn Socket> = match self.is_tls {
+            false => Box::new(stream),
+            true => match self.start_tls(stream).await {
+                Some(stream) => stream,
+                None => return Ok(None),
+            },
+        };
         let request = format!(
             "GET {}/ HTTP/1.1\r\nHost: {}\r\nConnection: close\r\n\r\n",
             self.path,
             authority(&self.host, self.port)
         );
         stream.write_all(request.as_bytes()).await?;
+        stream.flush().await?;
         let mut start = [0_u8; "HTTP/1.1 200".len()];
         stream
             .read_exact(&mut start)
@@ -156,6 +165,13 @@ impl WebEndpoint {
             Ok(status) if start.starts_with(b"HTTP/") => Ok(Some(status)),
             _ => Err(io::Error::other("the response is not HTTP")),
         }
+    }
+
+    async fn start_tls(&self, stream: TcpStream) -> Option<Box<dyn Socket>> {
+        let connector = TlsConnector::from(Arc::new(prism_pki::connect_unverified().ok()?));
+        let name = self.host.clone().try_into().ok()?;
+        let handshake = tokio::time::timeout(HANDSHAKE_WAIT, connector.connect(name, stream));
+        Some(Box::new(handshake.await.ok()?.ok()?))
     }
 
     async fn answer(&self, limit: Millis) -> Result<Option<u16>, String> {

@@ -46,7 +46,6 @@ fn a_snapshot_is_verified_once_all_its_data_has_been_read() {
 fn a_backup_after_a_check_restores_and_heals_the_earlier_one() {
     for damage in [
         corrupt(DATA_PACK),
-        corrupt(TREE_PACK),
         format!("rm {DATA_PACK}"),
         format!("truncate -s 150K {DATA_PACK}"),
     ] {
@@ -62,6 +61,15 @@ fn a_backup_after_a_check_restores_and_heals_the_earlier_one() {
         fixture.assert_restores(&first, "volume");
         fixture.assert_restores(&second, "volume");
     }
+}
+
+#[test]
+fn a_check_that_reads_only_trees_finds_a_corrupt_one() {
+    let fixture = Fixture::new(TWO_FILES);
+    fixture.backup();
+    fixture.run(&corrupt(TREE_PACK));
+    assert_eq!(damaged(&check(&fixture, CheckScope::Damaged)), [true]);
+    fixture.assert_restores(&fixture.backup(), "volume");
 }
 
 #[test]

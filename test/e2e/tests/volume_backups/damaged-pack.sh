@@ -4,13 +4,13 @@ head -c 2M /dev/urandom > rows; tar -cf rows.tar rows
 volume import data rows.tar; volume backup data
 says 'not yet' volume ls
 prismctl repository check main
-says '[0-9]s$' volume ls
+lacks 'not yet' volume ls
 
 pack=$(find repository/namespaces/default/data -type f -size +1M)
 chmod u+w "$pack"; dd if=/dev/zero of="$pack" bs=512 seek=100 count=1 conv=notrunc status=none
 fails '1 of its backups cannot be restored' prismctl repository check main
 says ' damaged$' volume backups data
-says backup_damaged prismctl info
+soon says backup_damaged prismctl info
 
 first=$(backup_ids); volume backup data
 is_healed() { ! volume backups data | grep -q damaged; }

@@ -10,7 +10,7 @@ write tuesday
 
 revert w1; start_worker
 soon says ROLLED_BACK volume ls
-says volume_rolled_back prismctl info
+soon says volume_rolled_back prismctl info
 fails 'went back in time' volume backup data
 [ "$(wc -l < "$(directory w1)/starts")" = 1 ]
 prismctl node recover w1

@@ -216,6 +216,16 @@ pub(crate) enum DaemonCommand {
         #[arg(long)]
         remove_files: bool,
     },
+    /// Start the work that a running node holds back until it reaches a leader
+    #[command(after_help = help::FORCE_START_NOTES)]
+    ForceStart {
+        /// Workloads to start, as NAME or NAMESPACE/NAME [default: all that wait]
+        #[arg(value_name = "WORKLOAD")]
+        workloads: Vec<String>,
+        /// Confirm the start; without this flag, only list the work that waits
+        #[arg(long)]
+        yes: bool,
+    },
     /// Delete this user's Prism data on this machine, or only the data in --data-dir
     Purge {
         /// Confirm the deletion; without this flag, only list the affected paths

@@ -120,3 +120,9 @@ mod tests {
         }
     }
 }
+
+pub(crate) const FORCE_START_NOTES: &str = "\
+After a restart, a node starts no work on backed-up data until it reaches a
+leader, because the data may have been recovered on another node. Force a start
+only if you know that it was not. Otherwise two copies accept writes, and the
+cluster keeps only those of the recovered copy.";

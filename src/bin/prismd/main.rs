@@ -16,6 +16,7 @@ mod drivers;
 mod e2b;
 mod end;
 mod etcd;
+mod force_start;
 mod guests;
 mod help;
 mod history;
@@ -191,6 +192,9 @@ fn run_offline_command(args: &Args) -> Option<ExitCode> {
         Ok(directories) => directories,
         Err(why) => return Some(usage_error(&why)),
     };
+    if let Some(args::DaemonCommand::ForceStart { workloads, yes }) = &args.command {
+        return Some(force_start::run(&directories.0, workloads, *yes));
+    }
     let removes = matches!(
         args.command,
         Some(args::DaemonCommand::End { remove_files: true })
@@ -291,6 +295,7 @@ fn node_config(settings: &Settings) -> NodeConfig {
     config.announce_mdns = settings.announce_mdns;
     config.forget_workers_after = settings.forget_workers_after;
     config.sandboxes_in_memory = settings.mode == Mode::Dev;
+    config.report_status = notify::status;
     config.remove_servers_after = settings.remove_gone_after;
     config.is_container_main = container_init::is_main_process();
     config.runs_end_with_node = settings.mode == Mode::Dev || container_init::is_main_process();

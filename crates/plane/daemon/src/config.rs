@@ -97,6 +97,8 @@ pub struct NodeConfig {
     pub pressure_disk: f64,
     /// Whether running work stops with the node (embedded nodes and `dev`) or outlives it (a service).
     pub runs_end_with_node: bool,
+    /// Receives one line about work that cannot start without a leader, or an empty one once it can.
+    pub report_status: fn(&str),
     /// Settings for a worker on a borrowed machine. Set by [`crate::run_borrowed`].
     pub borrowed: Option<prism_worker::BorrowedConfig>,
     /// Whether the node is the main process of a container.
@@ -163,6 +165,7 @@ impl NodeConfig {
             pressure_threshold: 0.8,
             pressure_disk: 0.95,
             runs_end_with_node: true,
+            report_status: |_| {},
             borrowed: None,
             is_container_main: false,
             token_name: Some("dev"),

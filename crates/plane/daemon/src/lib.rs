@@ -81,13 +81,13 @@ pub use prism_pki::{BootstrapToken, ClusterId, JoinToken};
 pub use prism_state::Retention;
 pub use prism_vault::Config as VaultConfig;
 pub use prism_worker::{Disk, OfferConfig, UnsandboxedFallback, capacity, memory, saved_instances};
-pub use prism_worker::{other_disk_owner, remove_all_disks};
+pub use prism_worker::{HeldStart, other_disk_owner, remove_all_disks};
 pub use recover::{SurvivingServer, survey};
 pub use saved_addresses::{SavedRole, saved_role};
 pub use services::{PROXY_DIR, ServiceSettings, end_proxy};
 pub use timeouts::ClusterTimeouts;
 pub use worker_node::{WorkerNode, start_worker};
-pub use worker_status::{is_running, worker_capabilities, worker_without_session};
+pub use worker_status::{held_starts, is_running, worker_capabilities, worker_without_session};
 
 /// Runs one of the worker's helpers and never returns, if a node started this program as one.
 /// A program that embeds a node must call this in `main` before it starts threads.

@@ -503,6 +503,7 @@ fn open_worker(
     let mut settings =
         prism_worker::Config::new(identity.id, identity.name.clone(), data.join("worker"));
     settings.may_have_runs = |dir| dir.parent().is_some_and(crate::has_running_work);
+    settings.report_status = config.report_status;
     settings.labels = config.labels.clone();
     settings.capacity = config.capacity;
     settings.granted = config.granted_capacity.clone();

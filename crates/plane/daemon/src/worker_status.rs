@@ -5,6 +5,7 @@ use std::fs;
 use std::path::Path;
 
 use prism_runtime::Capability;
+use prism_worker::HeldStart;
 
 const FILE: &str = "capabilities.json";
 
@@ -38,6 +39,14 @@ pub fn worker_without_session(data: &Path) -> Option<String> {
 pub fn worker_capabilities(data: &Path) -> Option<Vec<Capability>> {
     let capabilities = serde_json::from_slice(&fs::read(data.join(FILE)).ok()?).ok()?;
     is_running(data).then_some(capabilities)
+}
+
+/// The starts that wait for a leader on the node of this directory, if it is running.
+pub fn held_starts(data: &Path) -> Vec<HeldStart> {
+    match is_running(data) {
+        true => HeldStart::list(&data.join("worker")),
+        false => Vec::new(),
+    }
 }
 
 /// Whether a node runs from this directory.

@@ -22,6 +22,8 @@ pub struct Config {
     pub cache_dir: PathBuf,
     /// Returns whether the worker that used the given directory may have left runs behind.
     pub may_have_runs: fn(&std::path::Path) -> bool,
+    /// Receives one line about work that cannot start without a leader, or an empty one once it can.
+    pub report_status: fn(&str),
     /// The volumes, devices, registries and bucket that this node makes available.
     pub offers: crate::OfferConfig,
     /// The ports of the node's own listeners.
@@ -81,6 +83,7 @@ impl Config {
             name,
             labels: Labels::new(),
             may_have_runs: |_| false,
+            report_status: |_| {},
             cache_dir: data_dir.clone(),
             offers: crate::OfferConfig::default(),
             reserved_ports: Vec::new(),

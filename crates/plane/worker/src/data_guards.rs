@@ -1,5 +1,6 @@
 //! Keeps instances off data that the cluster may have recovered on another node.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 use std::{fs, io};
@@ -7,10 +8,11 @@ use std::{fs, io};
 use parking_lot::Mutex;
 use prism_lifecycle::SavedInstance;
 use prism_types::offer::DataGuards;
-use prism_types::{BootMs, Millis};
+use prism_types::{BootMs, InstanceId, Millis};
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
+use crate::held_starts::{HeldStart, HeldStarts};
 use crate::session::WorkerShared;
 use crate::staging::subpath_guard::mounted_volumes;
 
@@ -18,6 +20,8 @@ const FILE: &str = "data-guards.json";
 const RENEWAL_WAIT: Duration = Duration::from_secs(5);
 /// How long after the daemon's start the users of unguarded volumes wait for a leader.
 const HANDSHAKE_WAIT: Duration = Duration::from_secs(5);
+/// A connected node gets a lease within this time, so a shorter wait is not reported.
+const QUIET_WAIT: Duration = Duration::from_secs(2);
 /// A century, which lifts an earlier lease.
 const UNLIMITED: Millis = Millis(100 * 365 * 86_400_000);
 
@@ -28,6 +32,9 @@ pub(crate) struct GuardStore {
     /// Cancelled once a leader has said which instances it wants.
     pub(crate) first_handshake: CancellationToken,
     opened: Instant,
+    held: HeldStarts,
+    /// The instances that an operator has forced to start, with the node's lease at that time.
+    forced: Mutex<BTreeMap<InstanceId, Option<BootMs>>>,
 }
 
 impl GuardStore {
@@ -39,7 +46,16 @@ impl GuardStore {
             writing: Mutex::new(()),
             first_handshake: CancellationToken::new(),
             opened: Instant::now(),
+            held: HeldStarts::open(data_dir),
+            forced: Mutex::default(),
         }
+    }
+
+    /// A forced instance is exempt from its guards until a leader renews the lease.
+    fn is_forced(&self, id: InstanceId, lease: Option<BootMs>) -> bool {
+        let mut forced = self.forced.lock();
+        forced.retain(|_, at_the_time| *at_the_time == lease);
+        forced.contains_key(&id)
     }
 }
 
@@ -78,7 +94,11 @@ pub(crate) fn applies_to(shared: &WorkerShared, record: &SavedInstance) -> bool 
 
 /// Waits until the instance may start, and returns its lease if it needs one. A session's first
 /// renewal follows its handshake, which cancels the starts on outdated data.
-pub(crate) async fn admit(shared: &WorkerShared, record: &SavedInstance) -> Option<BootMs> {
+pub(crate) async fn admit(
+    shared: &WorkerShared,
+    record: &SavedInstance,
+    needs_secrets: bool,
+) -> Option<BootMs> {
     // An import can replace a volume that has no backup, and so no guard. The wait is limited,
     // because such a volume's users must still start during an outage of the servers.
     let store = &shared.data_guards;
@@ -88,8 +108,27 @@ pub(crate) async fn admit(shared: &WorkerShared, record: &SavedInstance) -> Opti
     )
     .await;
     let extra = allowance(&store.current.lock(), record)?;
-    let until = shared.agents.lease.acquire(extra).await;
-    (extra < UNLIMITED).then_some(until)
+    if store.is_forced(record.id, latest_lease(shared)) {
+        return None;
+    }
+    let forced = async {
+        tokio::time::sleep(QUIET_WAIT).await;
+        let start = HeldStart::new(record, extra < UNLIMITED, needs_secrets);
+        store.held.until_forced(&shared.config, start).await;
+    };
+    tokio::select! {
+        biased;
+        until = shared.agents.lease.acquire(extra) => (extra < UNLIMITED).then_some(until),
+        () = forced => {
+            let lease = latest_lease(shared);
+            store.forced.lock().insert(record.id, lease);
+            None
+        }
+    }
+}
+
+fn latest_lease(shared: &WorkerShared) -> Option<BootMs> {
+    *shared.agents.lease.until.borrow()
 }
 
 /// Stores and enforces new guards, then reports them. Blocking.
@@ -117,8 +156,7 @@ pub(crate) fn renew(shared: &WorkerShared) -> Vec<SavedInstance> {
 }
 
 fn set_deadlines(shared: &WorkerShared, guards: &DataGuards) -> Vec<SavedInstance> {
-    let lease = *shared.agents.lease.until.borrow();
-    let Some(lease) = lease.filter(|_| !guards.is_empty()) else {
+    let Some(lease) = latest_lease(shared).filter(|_| !guards.is_empty()) else {
         return Vec::new();
     };
     let guarded = shared.table.select(|record| {
@@ -127,6 +165,9 @@ fn set_deadlines(shared: &WorkerShared, guards: &DataGuards) -> Vec<SavedInstanc
     });
     let mut expired = Vec::new();
     for (record, until) in guarded {
+        if shared.data_guards.is_forced(record.id, Some(lease)) {
+            continue;
+        }
         if let Ok(registered) = shared.drivers.find(&record.spec)
             && let Some(facet) = registered.driver.agents()
             && let Err(error) = facet.renew(&[record.id], until)

@@ -73,6 +73,10 @@ impl LocalBackend for LinuxBackend {
         prism_daemon::worker_without_session(data)
     }
 
+    fn held_work(&self, data: &Path) -> Option<String> {
+        prism_daemon::HeldStart::explain(&prism_daemon::held_starts(data), data)
+    }
+
     fn worker_capabilities(&self, data: &Path) -> Option<Vec<Capability>> {
         prism_daemon::worker_capabilities(data)
     }

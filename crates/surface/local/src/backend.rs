@@ -41,6 +41,8 @@ pub trait LocalBackend: Sync {
     fn remove_scratch(&self, data: &Path) -> Option<String>;
     /// Why the running worker in `data` has no session with a server.
     fn worker_without_session(&self, data: &Path) -> Option<String>;
+    /// Which work the running node in `data` does not start until it reaches a leader, and why.
+    fn held_work(&self, data: &Path) -> Option<String>;
     /// The capabilities that the running worker in `data` detected.
     fn worker_capabilities(&self, data: &Path) -> Option<Vec<Capability>>;
     /// Tests the features of sandboxes with data in `dir`. Blocks.

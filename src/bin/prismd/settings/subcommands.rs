@@ -22,12 +22,12 @@ impl Args {
         Some(data.map(|data| (data, yes)))
     }
 
-    /// For `end` and `purge`, returns the data directories to act on, and whether they were given
-    /// explicitly instead of being this account's defaults.
+    /// For `end`, `force-start` and `purge`, returns the data directories to act on, and whether they
+    /// were given explicitly instead of being this account's defaults.
     pub(crate) fn end(&self) -> Option<Result<(Vec<PathBuf>, bool), String>> {
         if !matches!(
             self.command,
-            Some(DaemonCommand::End { .. } | DaemonCommand::Purge { .. })
+            Some(DaemonCommand::End { .. } | DaemonCommand::ForceStart { .. } | DaemonCommand::Purge { .. })
         ) {
             return None;
         }

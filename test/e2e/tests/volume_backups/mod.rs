@@ -149,3 +149,10 @@ fn a_drain_moves_a_stopped_sandbox() {
 fn a_move_fails_if_its_service_crashes_on_the_target() {
     run(AS_ROOT, "move-crash");
 }
+
+#[test]
+#[long]
+#[needs(root)]
+fn backed_up_data_waits_for_a_leader_until_its_start_is_forced() {
+    run(AS_ROOT, "held-start");
+}

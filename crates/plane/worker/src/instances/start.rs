@@ -128,9 +128,10 @@ async fn await_lease(
     if !crate::data_guards::applies_to(shared, record) {
         return Ok(None);
     }
-    let admitted = cancel
-        .run_until_cancelled(Box::pin(crate::data_guards::admit(shared, record)))
-        .await;
+    let needs_secrets = !record.spec.attached.secrets.is_empty()
+        && secret_source(shared, record) == SecretSource::Leader;
+    let admit = crate::data_guards::admit(shared, record, needs_secrets);
+    let admitted = cancel.run_until_cancelled(Box::pin(admit)).await;
     // The cancellation and the new session's lease can arrive together.
     admitted
         .filter(|_| !cancel.is_cancelled())
@@ -196,17 +197,20 @@ async fn save_record(
     saved.map_err(|e| format!("cannot save the {} record: {e}", super::noun(&record.spec)))
 }
 
+fn secret_source(shared: &WorkerShared, record: &SavedInstance) -> SecretSource {
+    let is_restart = record.status().is_some_and(|status| status.restarts > 0);
+    match is_restart && secrets::are_staged(&shared.config, record.id.0, &record.spec.attached) {
+        true => SecretSource::Staged,
+        false => SecretSource::Leader,
+    }
+}
+
 fn choose_queue<'a>(
     shared: &WorkerShared,
     registered: &'a RegisteredDriver,
     record: &SavedInstance,
 ) -> (SecretSource, &'a Semaphore) {
-    let (id, spec) = (record.id, &record.spec);
-    let is_restart = record.status().is_some_and(|status| status.restarts > 0);
-    let source = match is_restart && secrets::are_staged(&shared.config, id.0, &spec.attached) {
-        true => SecretSource::Staged,
-        false => SecretSource::Leader,
-    };
+    let (spec, source) = (&record.spec, secret_source(shared, record));
     let may_pull = spec.is_sandbox() && spec.image().digest().is_some();
     let queue = if !record.has_disk && (spec.snapshot().is_some() || may_pull) {
         &registered.slow_starts

@@ -191,6 +191,18 @@ pub fn lost_session() -> Option<Capability> {
     })
 }
 
+/// Returns a failed check if this account's node has work that waits for a leader.
+pub fn held_work() -> Option<Capability> {
+    let why = worker_data_dirs().find_map(|data| backend::get()?.held_work(&data))?;
+    Some(Capability {
+        name: "held-work".to_owned(),
+        works: false,
+        found: "work on backed-up data waits for a leader".to_owned(),
+        lost: format!("this machine's node is {why}"),
+        required: false,
+    })
+}
+
 /// Checks that fail for a local server or worker but pass in this shell.
 pub fn daemon_only_failures(all: &[Capability], contexts: &[ClusterCheck]) -> Vec<Capability> {
     let mut failed_checks = Vec::new();

@@ -20,7 +20,7 @@ use crate::exit::{CliResult, Exit, Failure};
 use crate::output::{CliOutput, Format, Table, human};
 use crate::settings::Globals;
 pub use clusters::local_failed_checks;
-use clusters::{contexts, daemon_only_failures, lost_session};
+use clusters::{contexts, daemon_only_failures, held_work, lost_session};
 use show::{capability_table, context_table, document, failure_details, host_table, summary_line};
 
 /// Check this machine's setup and report missing features.
@@ -134,7 +134,7 @@ pub async fn run(_: &DoctorArgs, globals: &Globals, out: &CliOutput) -> CliResul
         .map_err(|e| Failure::internal(format!("checking this machine failed: {e}")))?;
     let (contexts, file_error) = contexts(globals).await;
     capabilities.extend(daemon_only_failures(&capabilities, &contexts));
-    capabilities.extend(lost_session());
+    capabilities.extend(lost_session().into_iter().chain(held_work()));
     let missing = capabilities.iter().any(|c| c.required && !c.works);
     let profile = missing.then(apparmor::required_profile).flatten();
     if out.format == Format::Table {

@@ -5,6 +5,7 @@ mod kept_data;
 mod partial;
 mod replaced_files;
 mod stop_order;
+mod successors;
 
 use std::sync::Arc;
 

@@ -7,7 +7,7 @@ use prism_types::{Name, NodeId};
 
 use super::DataEffect::{Abandon, Keep};
 use super::mounts::DataMount;
-use super::remount::{Finding, MountChange};
+use super::remount::{Finding, MountChange, shifted_for_all};
 use super::update::{FROM_PER_NODE, TO_PER_NODE};
 use super::{DataImpact, KeptMount};
 use crate::{State, replicas_after_apply, unmet_constraint};
@@ -123,6 +123,7 @@ impl<'a> Redeploy<'a> {
         let unmounted = || (Keep, format!("it is no longer mounted as {}", kept.at));
         self.remounted(kept)
             .into_iter()
+            .chain(self.shifted_by_new_users(kept))
             .chain(self.unreachable(kept, &users))
             .chain(users.first().and_then(|it| self.renumbered(kept, it)))
             .min_by_key(|(effect, _)| *effect)
@@ -136,6 +137,21 @@ impl<'a> Redeploy<'a> {
             // The user may have moved a host directory in the meantime.
             Some((if kept.is_managed { effect } else { Keep }, detail))
         })
+    }
+
+    /// Follows data to services that did not have it before, such as a renamed one.
+    fn shifted_by_new_users(&self, kept: &KeptMount) -> Option<Finding> {
+        let (mount, mut users) = (kept.mount(), self.services.clone());
+        users.retain(|it| mount.is_written_by(&it.instance));
+        if users.iter().any(|it| it.name == kept.workload) {
+            return None;
+        }
+        users.retain(|it| {
+            let change = self.changes.get(&it.name);
+            self.state.workload_named(self.namespace, &it.name).is_none()
+                && change.is_none_or(|change| !change.had(mount.source))
+        });
+        shifted_for_all(&mount, &users)
     }
 
     fn partly_hidden(&self, kept: &KeptMount) -> Option<Finding> {

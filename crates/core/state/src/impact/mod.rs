@@ -9,6 +9,7 @@ mod own_files;
 mod remount;
 mod removal;
 mod stack;
+mod successors;
 mod update;
 
 use prism_spec::{StackSpec, WorkloadSpec};

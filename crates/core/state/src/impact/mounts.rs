@@ -122,6 +122,13 @@ impl<'a> DataMount<'a> {
             .any(|it| (it.at, it.source) == (self.at, self.source))
     }
 
+    /// Whether `spec` mounts the same data for writing, at any path.
+    pub(super) fn is_written_by(&self, spec: &InstanceSpec) -> bool {
+        let all = DataMount::all(spec);
+        let is_same = |it: &DataMount<'_>| it.is_writable && it.source == self.source;
+        !self.source.is_per_slot() && all.iter().any(is_same)
+    }
+
     pub(super) fn covers(&self, path: &str) -> bool {
         Path::new(path).starts_with(self.at)
     }

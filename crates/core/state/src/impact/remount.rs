@@ -1,7 +1,7 @@
 //! Detects mount changes that would make a workload's existing data inaccessible. Compares a new
 //! spec's mounts with those of the running or removed workload.
 
-use prism_spec::InstanceSpec;
+use prism_spec::{InstanceSpec, WorkloadSpec};
 
 use super::DataEffect;
 use super::DataEffect::{Abandon, Keep};
@@ -23,6 +23,11 @@ impl<'a> MountChange<'a> {
             old_mounts,
             new_mounts: DataMount::all(new),
         }
+    }
+
+    /// Whether the workload mounted this source before.
+    pub(super) fn had(&self, source: MountSource<'_>) -> bool {
+        self.old_mounts.iter().any(|it| it.source == source)
     }
 
     /// Detects a source that is now mounted at a parent or subdirectory of its old mount point,
@@ -88,6 +93,17 @@ impl<'a> MountChange<'a> {
             None => (Keep, format!("it is no longer mounted as {at}")),
         })
     }
+}
+
+/// Detects a source that passes to other workloads, and that all of them mount at a parent or
+/// subdirectory of its old mount point.
+pub(super) fn shifted_for_all(old: &DataMount<'_>, users: &[&WorkloadSpec]) -> Option<Finding> {
+    let shifted = |user: &&WorkloadSpec| {
+        let (effect, detail) = MountChange::new(vec![*old], &user.instance).shifted(old)?;
+        Some((effect, format!("in {}, {detail}", user.name)))
+    };
+    let all: Option<Vec<Finding>> = users.iter().map(shifted).collect();
+    all?.into_iter().next()
 }
 
 /// Whether the source is a `VOLUME` of the spec's image.

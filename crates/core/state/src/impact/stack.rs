@@ -1,66 +1,41 @@
 //! The effects of applying and deleting a stack.
 
-use prism_spec::{InstanceSpec, StackSpec, WorkloadSpec, is_image_volume_of};
+use prism_spec::{StackSpec, is_image_volume_of};
 
 use super::mounts::{DataMount, MountedData};
-use super::{DataEffect, DataImpact, DataKind, kept, removal, update};
+use super::{DataEffect, DataImpact, DataKind, kept, removal, successors, update};
 use crate::{ServiceAction, ServiceChange, StackRecord, State, WorkloadRecord};
 
 pub(super) fn apply(state: &State, spec: &StackSpec, changes: &[ServiceChange]) -> Vec<DataImpact> {
     let mut entries = kept::apply(state, spec);
-    let (mut created, mut removed) = (Vec::new(), Vec::new());
-    let services = || spec.services.iter().map(|service| &service.workload);
+    let services = Vec::from_iter(spec.services.iter().map(|service| &service.workload));
+    let mounts = Vec::from_iter(services.iter().flat_map(|it| DataMount::all(&it.instance)));
     for change in changes {
-        if change.action == ServiceAction::Remove {
-            removed.extend(state.workload_named(&spec.namespace, &change.workload));
-        } else if let Some(new) = services().find(|it| it.name == change.workload) {
-            entries.extend(update::apply(
-                state,
-                new,
-                change.action == ServiceAction::Restart,
-            ));
-            created.extend((change.action == ServiceAction::Create).then_some(new));
+        let is_removed = change.action == ServiceAction::Remove;
+        let new = services.iter().find(|it| it.name == change.workload);
+        if let Some(new) = new.filter(|_| !is_removed) {
+            let restarts = change.action == ServiceAction::Restart;
+            entries.extend(update::apply(state, new, restarts));
         }
-    }
-    let mounts = Vec::from_iter(services().flat_map(|it| DataMount::all(&it.instance)));
-    for data in removed
-        .into_iter()
-        .flat_map(|old| MountedData::all(state, old))
-    {
-        let source = data.mount.source;
-        if !source.is_per_slot() && mounts.iter().any(|it| it.source == source) {
-            continue;
-        }
-        let renamed = created
-            .iter()
-            .find(|new| data.has_served && replaces(state, new, &data));
-        entries.push(match renamed {
-            Some(new) => {
-                let detail = format!("{} replaces that service and starts without it", new.name);
-                data.entry(DataEffect::Abandon, &detail)
+        let old = state.workload_named(&spec.namespace, &change.workload);
+        for data in old.into_iter().flat_map(|it| MountedData::all(state, it)) {
+            if !is_removed && new.is_none_or(|it| data.mount.is_written_by(&it.instance)) {
+                continue;
             }
-            None => data.entry(DataEffect::Keep, "its service is removed"),
-        });
+            let source = data.mount.source;
+            let is_mounted = !source.is_per_slot() && mounts.iter().any(|it| it.source == source);
+            match successors::loss(state, &data, &services, is_removed) {
+                Some((effect, detail)) if data.has_served => {
+                    entries.push(data.entry(effect, &detail));
+                }
+                _ if is_removed && !is_mounted => {
+                    entries.push(data.entry(DataEffect::Keep, "its service is removed"));
+                }
+                _ => {}
+            }
+        }
     }
     entries
-}
-
-/// A new service with the same image and mount point is taken to be the old one, renamed.
-fn replaces(state: &State, new: &WorkloadSpec, data: &MountedData<'_>) -> bool {
-    let old = state.workload_spec(data.workload.id);
-    old.is_some_and(|old| repository(old) == repository(&new.instance))
-        && DataMount::all(&new.instance)
-            .iter()
-            .any(|it| it.is_writable && it.at == data.mount.at)
-}
-
-/// The last part of the image's name, without its tag or digest.
-fn repository(spec: &InstanceSpec) -> Option<&str> {
-    spec.written_image()?
-        .rsplit('/')
-        .next()?
-        .split([':', '@'])
-        .next()
 }
 
 pub(super) fn remove(state: &State, stack: &StackRecord, volumes: bool) -> Vec<DataImpact> {

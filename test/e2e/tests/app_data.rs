@@ -110,3 +110,21 @@ fn a_new_volume_is_created_on_the_node_of_the_database() {
     let rows = query(&server, "shop", &["select * from notes"]);
     assert_eq!(rows, "first,stop 1");
 }
+
+#[test]
+fn a_drain_needs_consent_for_a_database_and_names_other_files() {
+    let server = Server::start();
+    running_app(&server);
+    let write = ["exec", "workload/shop", "--", "sh", "-c", "echo x > upload"];
+    server.ctl(&write).expect(0);
+    let node = nodes(&server)[0]["name"].clone();
+    let drain = ["node", "drain", node.as_str().expect("a name"), "--detach"];
+    for flags in [&[][..], &["--move-volumes"]] {
+        let refusal = server.ctl(&[&drain, flags].concat()).expect(1).stderr;
+        assert!(refusal.contains("--volume /work/db.sqlite3"), "{refusal}");
+    }
+    let accepted = [&drain[..], &["--accept-data-loss"]].concat();
+    let notes = server.ctl(&accepted).expect(0).stderr;
+    assert!(notes.contains("database /work/db.sqlite3"), "{notes}");
+    assert_eq!(notes.matches("/work/upload").count(), 1, "{notes}");
+}

@@ -83,6 +83,14 @@ impl ImpactReport {
         self
     }
 
+    /// Leaves out the files outside volumes, which the response to a drain warns about.
+    pub(crate) fn without_deleted_files(mut self) -> Self {
+        if let Some(entries) = &mut self.0 {
+            entries.retain(|entry| entry.kind != "files" || entry.effect != "delete");
+        }
+        self
+    }
+
     pub(crate) fn print_kind(&self, kind: &str, out: &CliOutput) {
         for entry in self.0.iter().flatten().filter(|it| it.kind == kind) {
             out.note(&entry.message);

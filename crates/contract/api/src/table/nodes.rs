@@ -60,6 +60,7 @@ declare_routes! {
 
     /// Drain a node: stop scheduling on it, and reschedule tasks still running at the deadline
     NodeDrain(DrainBody) -> NodeView = post("/api/v1/nodes/{id}/drain", Noun::Nodes)
+        .query(&[ACCEPT_DATA_LOSS])
         .role(Role::Operator);
 
     /// Change a joined node's labels

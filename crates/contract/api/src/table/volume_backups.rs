@@ -2,6 +2,7 @@
 
 use prism_types::{Noun, Verb};
 
+use super::impact::ACCEPT_DATA_LOSS;
 use crate::route::{Param, ParamKind};
 use crate::row::{CURSOR, LIMIT, NAMESPACE, OFFSET, WAIT, delete, get, param, post, put};
 use crate::{
@@ -134,6 +135,7 @@ declare_routes! {
     /// Drain a node and move its data to other nodes. By default there is no deadline
     NodeMoveVolumes(DrainBody) -> NodeDataOperations =
         post("/api/v1/nodes/{id}/move-volumes", Noun::Nodes)
+        .query(&[ACCEPT_DATA_LOSS])
         .role(Role::Operator)
         .replay(Replay::Cached)
         .accepted();

@@ -101,11 +101,12 @@ async fn of_node(app: &App, request: &ApiRequest, op: Op) -> Entries {
         ));
         Vec::new()
     });
-    let action = match op {
-        Op::NodeDrain => DataAction::DrainNode(id, &snapshots),
-        _ => DataAction::RemoveNode(id, &snapshots),
-    };
-    visible(app, request, action).await
+    if op != Op::NodeDrain {
+        return visible(app, request, DataAction::RemoveNode(id, &snapshots)).await;
+    }
+    let files = super::drained_files::DrainedFiles::of(app, id).await;
+    let left = visible(app, request, DataAction::DrainNode(id, &snapshots)).await?;
+    Ok([files.databases, files.others, left].concat())
 }
 
 async fn of_volume(app: &App, request: &ApiRequest) -> Entries {

@@ -9,6 +9,7 @@ pub(crate) mod cluster;
 pub(crate) mod conditions;
 pub(crate) mod explain;
 pub(crate) mod gossip_keys;
+mod drained_files;
 pub(crate) mod impact_preview;
 pub(crate) mod join_tokens;
 pub(crate) mod logins;

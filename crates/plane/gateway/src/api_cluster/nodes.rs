@@ -260,8 +260,10 @@ pub(crate) async fn drain(app: &Arc<App>, request: ApiRequest) -> ApiResult<Resp
         .control
         .read(|s| s.find_node(text).map(|n| n.record().id))
         .await?;
+    let warnings = super::drained_files::check(app, &request, id).await?;
     let command = Command::Cluster(ClusterCommand::Drain { id, limit });
     app.propose(&request, command).await?;
+    warnings.iter().for_each(|it| request.effect.warn(it));
     get(app, &request).await
 }
 

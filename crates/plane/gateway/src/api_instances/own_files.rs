@@ -53,6 +53,16 @@ pub(crate) async fn of_replicas(app: &App, mut replicas: Vec<DiscardedReplica>) 
     replicas.sort_by_key(|it| it.new_volumes().next().is_none());
     let mut seen = BTreeSet::new();
     replicas.retain(|it| seen.insert(it.id));
+    let verdict = OwnFilesVerdict::of(&survey(app, replicas).await);
+    let views = |s: &State| super::impact::views(s, verdict.entries);
+    OwnFilesImpact {
+        entries: app.control.read(views).await,
+        warnings: verdict.warnings,
+        handovers: verdict.handovers,
+    }
+}
+
+pub(crate) async fn survey(app: &App, replicas: Vec<DiscardedReplica>) -> Vec<SurveyedReplica> {
     let deadline = tokio::time::Instant::now() + SURVEY_TIMEOUT;
     let (mut counts, mut surveys) = (BTreeMap::<Name, usize>::new(), Vec::new());
     for replica in replicas {
@@ -73,13 +83,7 @@ pub(crate) async fn of_replicas(app: &App, mut replicas: Vec<DiscardedReplica>) 
         });
     }
     let surveys = futures::stream::iter(surveys).buffered(SURVEY_CONCURRENCY);
-    let verdict = OwnFilesVerdict::of(&surveys.collect::<Vec<_>>().await);
-    let views = |s: &State| super::impact::views(s, verdict.entries);
-    OwnFilesImpact {
-        entries: app.control.read(views).await,
-        warnings: verdict.warnings,
-        handovers: verdict.handovers,
-    }
+    surveys.collect().await
 }
 
 fn key_of(namespace: &Name, volume: &NamedVolume) -> String {

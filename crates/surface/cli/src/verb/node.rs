@@ -69,6 +69,8 @@ wait but not the drain. Undo with: prismctl node uncordon NODE")]
         /// Return without waiting for the node to drain
         #[arg(short, long)]
         detach: bool,
+        #[command(flatten)]
+        loss: DataLossArgs,
     },
     /// Restore a lost node's volumes on other nodes, losing writes since their latest backups
     Recover {
@@ -152,7 +154,8 @@ pub async fn run(command: NodeCommand, server: &Server, out: &CliOutput) -> CliR
             deadline,
             detach,
             move_volumes,
-        } => drain(server, out, &node, deadline, move_volumes, detach).await?,
+            loss,
+        } => drain(server, out, &node, deadline, move_volumes, detach, loss).await?,
         NodeCommand::Recover { node, to, detach } => recover(node, to, detach, server, out).await?,
         NodeCommand::Cordon { node } => {
             let response = server.request(routes::NodeCordon.at(&*node)).await?;
@@ -278,21 +281,23 @@ async fn drain(
     deadline: String,
     move_volumes: bool,
     detach: bool,
+    loss: DataLossArgs,
 ) -> Result<(), Failure> {
     let body = DrainBody {
         deadline: Some(deadline),
     };
     let request = if move_volumes {
-        let mut moves = server
-            .request(routes::NodeMoveVolumes.at(node).json(&body))
-            .await?;
+        let request = routes::NodeMoveVolumes.at(node).json(&body);
+        let mut moves = server.request(loss.add_to(request, server).await).await?;
         let moved = finish_all(&mut moves, detach, server, out).await;
         moved.map_err(|why| why.append("`prismctl node ls` shows whether it is still draining"))?;
         routes::NodeGet.at(node).untyped()
     } else {
-        routes::NodeDrain.at(node).json(&body).untyped()
+        let request = routes::NodeDrain.at(node).json(&body).untyped();
+        loss.add_to(request, server).await
     };
     let impact = ImpactReport::of(Op::NodeDrain, node, server).await?;
+    let impact = impact.without_deleted_files();
     let mut response = server.request(request).await?;
     if move_volumes && detach {
         impact.print_kind("repository", out);

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use prism_spec::{InstanceSpec, WorkloadSpec};
-use prism_types::{InstanceId, InstanceRole, WorkloadId};
+use prism_types::{InstanceId, InstanceRole, NodeId, WorkloadId};
 
 use super::{WorkloadOverlay, dependencies};
 use crate::decide::draft::ChangeBuilder;
@@ -60,6 +60,15 @@ impl State {
     pub fn discarded_by_removal(&self, id: WorkloadId) -> Vec<DiscardedReplica> {
         let replicas = self.instances_of(id).filter(|i| i.has_own_files());
         replicas
+            .filter_map(|i| self.discarded(i.id, None))
+            .collect()
+    }
+
+    /// The replicas with files on a node, all of which a drain deletes.
+    pub fn discarded_by_drain(&self, id: NodeId) -> Vec<DiscardedReplica> {
+        let replicas = self.workloads().flat_map(|it| self.instances_of(it.id));
+        replicas
+            .filter(|i| i.node == Some(id) && i.has_own_files())
             .filter_map(|i| self.discarded(i.id, None))
             .collect()
     }

@@ -10,6 +10,7 @@ use prism_types::{Id, NodeId, Outcome};
 
 use super::operations::{new_id, view};
 use super::requests::node_id;
+use crate::api_cluster::drained_files;
 use crate::api_cluster::nodes::drain_limit;
 use crate::app::App;
 use crate::handler::api_error::ApiResult;
@@ -25,6 +26,7 @@ pub(super) async fn drain(app: &App, request: &ApiRequest) -> ApiResult<Response
         .control
         .read(|s| s.find_node(name).map(|it| it.record().id))
         .await?;
+    let warnings = drained_files::check(app, request, id).await?;
     let (mut ids, plan) = app
         .control
         .read(|s| (leaving(s, id), s.plan_drain(id)))
@@ -37,6 +39,7 @@ pub(super) async fn drain(app: &App, request: &ApiRequest) -> ApiResult<Response
         Command::Volume(VolumeCommand::DrainAndMove { id, limit, moves }),
     )
     .await?;
+    warnings.iter().for_each(|it| request.effect.warn(it));
     respond(app, &ids, plan.skipped).await
 }
 

@@ -1,0 +1,62 @@
+//! Checks the files outside volumes that a drain deletes with a node's replicas.
+
+use std::collections::BTreeMap;
+
+use prism_api::DataImpactView;
+use prism_state::{DataEffect, DataImpact, DataKind, OwnFilesVerdict, State, SurveyedReplica};
+use prism_types::{Name, NodeId};
+
+use crate::api_instances::{impact, own_files};
+use crate::app::App;
+use crate::handler::api_error::ApiResult;
+use crate::handler::api_request::ApiRequest;
+
+/// What a drain deletes.
+#[derive(Default)]
+pub(super) struct DrainedFiles {
+    /// The databases of apps, which need consent.
+    pub databases: Vec<DataImpactView>,
+    pub others: Vec<DataImpactView>,
+}
+
+impl DrainedFiles {
+    pub(super) async fn of(app: &App, node: NodeId) -> Self {
+        let replicas = app.control.read(|s| s.discarded_by_drain(node)).await;
+        // The workloads of a node are unrelated, so each is judged alone.
+        let mut workloads = BTreeMap::<(Name, Name), Vec<SurveyedReplica>>::new();
+        for it in own_files::survey(app, replicas).await {
+            let key = (it.replica.spec.namespace.clone(), it.replica.workload.clone());
+            workloads.entry(key).or_default().push(it);
+        }
+        let describe = |s: &State| {
+            let mut all = Self::default();
+            for ((namespace, name), replicas) in &workloads {
+                let verdict = OwnFilesVerdict::of(replicas);
+                all.databases.extend(impact::views(s, verdict.entries));
+                let name = format!("workload {name}");
+                let entry = DataImpact::new(DataEffect::Delete, DataKind::Files, name, "");
+                for view in impact::views(s, vec![entry.within(namespace).on(Some(node))]) {
+                    let messages = verdict.warnings.iter().cloned();
+                    all.others.extend(messages.map(|message| DataImpactView {
+                        message,
+                        ..view.clone()
+                    }));
+                }
+            }
+            all
+        };
+        app.control.read(describe).await
+    }
+}
+
+/// Refuses to delete an app's database without consent. Returns warnings about the other files.
+pub(super) async fn check(app: &App, request: &ApiRequest, id: NodeId) -> ApiResult<Vec<String>> {
+    let is_draining = |s: &State| s.node(id).is_some_and(|it| it.record().drain.is_some());
+    // A retry or a new deadline adds no loss.
+    if app.control.read(is_draining).await {
+        return Ok(Vec::new());
+    }
+    let files = DrainedFiles::of(app, id).await;
+    impact::require_consent(request, &files.databases)?;
+    Ok(DataImpactView::lines(&files.others))
+}

@@ -6,6 +6,7 @@ mod agents;
 mod allowances;
 mod autoscaling;
 mod cluster;
+mod cluster_backups;
 mod data_impact;
 mod drains;
 mod failures;

@@ -156,3 +156,10 @@ fn a_move_fails_if_its_service_crashes_on_the_target() {
 fn backed_up_data_waits_for_a_leader_until_its_start_is_forced() {
     run(AS_ROOT, "held-start");
 }
+
+#[test]
+#[long]
+#[needs(root)]
+fn a_drill_restores_the_workload_of_a_later_volume() {
+    run(AS_ROOT, "later-workload");
+}

@@ -17,6 +17,7 @@ mod retention;
 mod subject;
 mod terms;
 mod whole_cluster;
+mod workload_changes;
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,17 +1,41 @@
-//! Repeats the cluster backups that predate a repository's settings.
+//! Repeats the cluster backups that predate a repository's settings or a change of workloads.
 //!
 //! A restore learns of the other repositories from the state in a cluster backup, so it would miss
-//! the data in one that was added or moved later.
+//! the data in one that was added or moved later. It would also restore the volumes of a later
+//! workload without that workload.
 
 use std::collections::BTreeMap;
 
-use prism_types::{Condition, ConditionKind, Millis, Name, Reason, Rejection, TimeMs};
+use prism_types::{Backoff, Condition, ConditionKind, Millis, Name, Reason, Rejection, TimeMs};
 
 use crate::{
-    DataSubject, OperationKind, OperationRecord, OperationRequest, RepositoryRecord, State,
+    DataSubject, OperationKind, OperationRecord, OperationRequest, RepositoryRecord, State, WorkloadRecord,
 };
 
 const RETRY_INTERVAL: Millis = Millis(300_000);
+/// Spaces the backups that follow ordinary changes, so that few fall between two scheduled ones.
+const FOLLOW_UP_DELAY: Backoff = Backoff::from_millis(2_000, Millis::DAY.0);
+/// Changes of workloads cause no more backups while this many unscheduled ones exist. The rest of
+/// the limit for on-demand backups is left to users.
+const UNSCHEDULED_MAX: usize = 200;
+
+/// What a repository's newest cluster backup lacks.
+#[derive(Clone, Copy)]
+enum Omission<'a> {
+    /// The settings of another repository.
+    Repository(&'a RepositoryRecord),
+    /// A workload's use of backed-up data.
+    DataUser(&'a WorkloadRecord),
+    /// Any other change of workloads.
+    Change,
+}
+
+/// A repository whose newest cluster backup predates a change.
+struct OutdatedBackup<'a> {
+    repository: &'a Name,
+    changed: TimeMs,
+    lacks: Omission<'a>,
+}
 
 impl State {
     fn newest_cluster_backups(&self) -> BTreeMap<&Name, TimeMs> {
@@ -22,11 +46,11 @@ impl State {
         newest
     }
 
-    /// When the last attempt to back up the settings of `changed` to repository `name` finished.
-    fn last_refresh(&self, name: &Name, changed: &RepositoryRecord) -> Option<TimeMs> {
+    /// When the last attempt to back up the state as of `changed` to repository `name` finished.
+    fn last_refresh(&self, name: &Name, changed: TimeMs) -> Option<TimeMs> {
         self.operations()
             .filter(|it| it.subjects == [DataSubject::Cluster] && it.kind.uses_repository(name))
-            .filter(|it| it.created > changed.updated)
+            .filter(|it| it.created > changed)
             .filter_map(|it| it.finished)
             .max()
     }
@@ -60,7 +84,31 @@ impl State {
         let missing = self.restores_missing(operation);
         missing
             .iter()
-            .any(|(name, target)| self.last_refresh(name, target).is_none())
+            .any(|(name, target)| self.last_refresh(name, target.updated).is_none())
+            || self.awaits_data_users(operation)
+    }
+
+    /// Whether a cluster backup lacks a workload that mounts the data of this volume backup.
+    fn awaits_data_users(&self, operation: &OperationRecord) -> bool {
+        if !matches!(operation.kind, OperationKind::Backup { .. }) {
+            return false;
+        }
+        let mut newest = self.newest_cluster_backups().into_iter();
+        newest.any(|(name, time)| {
+            self.newest_data_user(&(time..=operation.created), Some(&operation.subjects))
+                .is_some_and(|(since, _)| self.last_refresh(name, since).is_none())
+        }) && self.has_room_to_follow_workloads()
+    }
+
+    fn scheduled_repository(&self) -> Option<&Name> {
+        Some(&self.backup_policy_for(&DataSubject::Cluster)?.repository)
+    }
+
+    fn has_room_to_follow_workloads(&self) -> bool {
+        let scheduled = self.scheduled_repository();
+        let all = self.current_backups(&DataSubject::Cluster);
+        let unscheduled = all.filter(|it| it.is_on_demand || Some(&it.key.repository) != scheduled);
+        unscheduled.count() < UNSCHEDULED_MAX
     }
 
     /// Checks that a restore of the cluster would find this volume backup.
@@ -80,17 +128,40 @@ impl State {
         ))
     }
 
-    /// Each repository whose newest cluster backup is outdated, and the latest settings that it lacks.
-    fn outdated_cluster_backups(&self, now: TimeMs) -> Vec<(&Name, &RepositoryRecord)> {
+    /// Each repository whose newest cluster backup is outdated, with the most serious omission.
+    fn outdated_cluster_backups(&self, now: TimeMs) -> Vec<OutdatedBackup<'_>> {
         let newest = self.newest_cluster_backups();
-        Vec::from_iter(newest.into_iter().filter_map(|(name, time)| {
+        Vec::from_iter(newest.into_iter().filter_map(|(repository, time)| {
             // If the clock was set back, a future change must not cause endless backups.
-            let changed = self
+            let settings = self
                 .repositories()
-                .filter(|it| it.name != *name && (time..now).contains(&it.updated))
-                .max_by_key(|it| it.updated)?;
-            Some((name, changed))
+                .filter(|it| it.name != *repository && (time..now).contains(&it.updated))
+                .max_by_key(|it| it.updated)
+                .map(|it| (it.updated, Omission::Repository(it)));
+            let user = self.newest_data_user(&(time..=now), None);
+            let user = user.map(|(since, it)| (since, Omission::DataUser(it)));
+            // A volume backup may wait for an attempt that is later than either.
+            let latest = settings.iter().chain(&user).map(|it| it.0).max();
+            let (changed, lacks) = latest
+                .zip(settings.or(user).map(|it| it.1))
+                .or_else(|| Some((self.change_to_follow(repository, time, now)?, Omission::Change)))?;
+            Some(OutdatedBackup {
+                repository,
+                changed,
+                lacks,
+            })
         }))
+    }
+
+    /// Ordinary changes are followed only in the schedule's repository, where backups expire.
+    fn change_to_follow(&self, repository: &Name, time: TimeMs, now: TimeMs) -> Option<TimeMs> {
+        let since_scheduled = self
+            .current_backups(&DataSubject::Cluster)
+            .filter(|it| it.key.repository == *repository)
+            .take_while(|it| it.is_on_demand);
+        let delay = FOLLOW_UP_DELAY.delay_ms(since_scheduled.count() as u32);
+        let is_due = self.scheduled_repository() == Some(repository) && time.after(delay) <= now;
+        is_due.then(|| self.last_workload_change(&(time..=now)))?
     }
 
     /// The next backup that replaces an outdated one. Repositories that fail take turns.
@@ -98,10 +169,12 @@ impl State {
         if self.operations_on(&DataSubject::Cluster).count() > 0 {
             return None;
         }
+        let has_room = self.has_room_to_follow_workloads();
         let candidates = self
             .outdated_cluster_backups(now)
             .into_iter()
-            .map(|(name, changed)| (self.last_refresh(name, changed), name));
+            .filter(|it| has_room || matches!(it.lacks, Omission::Repository(_)))
+            .map(|it| (self.last_refresh(it.repository, it.changed), it.repository));
         let (tried, name) = candidates.min()?;
         let is_due = tried.is_none_or(|time| time.after(RETRY_INTERVAL) <= now);
         is_due.then(|| OperationRequest {
@@ -118,18 +191,28 @@ impl State {
         let OperationKind::ClusterBackup { repository } = &operation.kind else {
             return false;
         };
-        operation.automatic
-            && self
-                .backup_policy_for(&DataSubject::Cluster)
-                .is_none_or(|it| it.repository != *repository)
+        operation.automatic && self.scheduled_repository() != Some(repository)
     }
 
     pub(super) fn outdated_backup_conditions(&self, now: TimeMs) -> Vec<Condition> {
         let mut found = Vec::new();
-        for (name, changed) in self.outdated_cluster_backups(now) {
+        for outdated in self.outdated_cluster_backups(now) {
+            let name = outdated.repository;
+            let is_stuck = self.last_refresh(name, outdated.changed).is_some()
+                || !self.has_room_to_follow_workloads();
+            let problem = match outdated.lacks {
+                Omission::Repository(it) => format!(
+                    "the settings of repository {}, so a restore could miss the data there",
+                    it.name
+                ),
+                Omission::DataUser(it) if is_stuck => format!(
+                    "the volumes of workload {} in namespace {}, so a restore would bring them back unused",
+                    it.name, it.namespace
+                ),
+                Omission::DataUser(_) | Omission::Change => continue,
+            };
             let message = format!(
-                "the cluster backup in {name} predates the settings of repository {}, so a restore could miss the data there; see `prismctl volume operations`, or run `prismctl backup --repository {name}`",
-                changed.name
+                "the cluster backup in {name} predates {problem}; see `prismctl volume operations`, or run `prismctl backup --repository {name}`"
             );
             found.push(
                 ConditionKind::BackupOverdue

@@ -26,4 +26,5 @@ mod rollouts;
 mod schedules;
 mod stacks;
 mod transfers;
+mod uncovered_data;
 mod volumes;

@@ -119,13 +119,16 @@ impl DataResults {
     }
 }
 
-/// A warning for each stack whose mounted files a cluster backup omits.
-pub fn mounted_bind_warnings(state: &prism_state::State) -> Vec<String> {
-    Vec::from_iter(state.stacks().filter_map(|stack| {
+/// A warning for each stack's mounted files and each workload's data that a cluster backup omits.
+pub fn omitted_data_warnings(state: &prism_state::State) -> Vec<String> {
+    let uncovered = state.uncovered_data(&prism_state::BackupScope::Cluster);
+    let stacks = state.stacks().filter_map(|stack| {
         let path = &stack.files.host()?.path;
         Some(format!(
             "stack {} ({}) mounts files from {path}, which backups do not include; back them up separately, or deploy with --binds copy",
             stack.name, stack.namespace
         ))
-    }))
+    });
+    // The list is limited, because an operation's record stores it.
+    stacks.chain(uncovered.into_iter().take(10)).collect()
 }

@@ -238,6 +238,7 @@ impl State {
         };
         let mut found = self.lost_repository_conditions();
         found.extend(self.outdated_backup_conditions(now));
+        found.extend(self.uncovered_data_conditions());
         for status in self.backup_statuses(now).iter().filter(|it| it.is_overdue) {
             let message = match status.last {
                 Some(time) => format!("the last backup is from {}", time.utc()),

@@ -10,6 +10,7 @@ mod remount;
 mod removal;
 mod stack;
 mod successors;
+mod uncovered;
 mod update;
 
 use prism_spec::{StackSpec, WorkloadSpec};

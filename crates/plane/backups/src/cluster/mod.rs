@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::{fs, io};
 
-use prism_gateway::cluster_data::mounted_bind_warnings;
+use prism_gateway::cluster_data::omitted_data_warnings;
 use prism_protocol::data_tasks::DataRef;
 use prism_protocol::{NodeRpc, rpc};
 use prism_state::{DataSubject, OperationOutcome};
@@ -159,7 +159,7 @@ pub(crate) async fn back_up(op: &Operation) -> Result<OperationOutcome, Rejectio
             .iter()
             .map(|it| format!("the backup lacks {it}")),
     );
-    let binds = service.control.read(mounted_bind_warnings).await;
-    outcome.warnings.extend(binds);
+    let omitted = service.control.read(omitted_data_warnings).await;
+    outcome.warnings.extend(omitted);
     Ok(outcome)
 }

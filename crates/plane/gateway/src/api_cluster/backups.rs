@@ -88,7 +88,7 @@ async fn back_up_to_repository(app: &App, request: &ApiRequest) -> ApiResult<Res
     report.operations = ids.iter().map(ToString::to_string).collect();
     if request.query.flag("detach") {
         report.warnings = control
-            .read(crate::cluster_data::mounted_bind_warnings)
+            .read(crate::cluster_data::omitted_data_warnings)
             .await;
     } else {
         results.wait(control, ids).await?;

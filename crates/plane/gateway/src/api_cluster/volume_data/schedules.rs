@@ -154,8 +154,9 @@ pub(super) async fn put(app: &App, request: &ApiRequest) -> ApiResult<Response<B
         Command::Backup(BackupCommand::PutPolicy(Box::new(policy))),
     )
     .await?;
-    for warning in warnings {
-        request.effect.warn(&warning);
+    let uncovered = app.control.read(|s| s.uncovered_data(&scope)).await;
+    for warning in warnings.iter().chain(uncovered.iter().take(WARNINGS_MAX)) {
+        request.effect.warn(warning);
     }
     if body.recover_after.is_some() {
         app.control

@@ -11,39 +11,55 @@ use parking_lot::Mutex;
 use crate::entry::{FileId, Version, walk_order};
 use crate::listing::Barrier;
 use crate::spool::Spool;
-use crate::walk::is_unchanged;
+use crate::walk::{is_unchanged, version_of};
 use crate::{Entry, Kind, Timestamp, Tree, at, changed, check_deadline};
 
 /// Which files a capture copies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CaptureMode {
-    /// Only files that are changing. The consumer reads the others before the freeze.
+    /// Only files that are changing. The consumer reads the others before the freeze, and those
+    /// for which the disk has no space during it.
     Changes,
     /// All files. The consumer reads them after the freeze.
     Full,
 }
 
+impl CaptureMode {
+    fn survives(self, error: &io::Error) -> bool {
+        use io::ErrorKind::{QuotaExceeded, StorageFull};
+        self == Self::Changes && matches!(error.kind(), StorageFull | QuotaExceeded)
+    }
+}
+
 /// A capture in progress.
 ///
 /// After [`Self::begin`], read the files that are not spooled. Then call [`Self::catch_up`], freeze
-/// the writers, call [`Self::finish`] and thaw them. Each file in [`Self::entries`] is now either
+/// the writers and call [`Self::finish`]. Read [`Self::files_in_place`], call
+/// [`Self::check_in_place`] and thaw the writers. Each file in [`Self::entries`] is now either
 /// spooled or unchanged since it was read.
 #[derive(Debug)]
 pub struct Capture {
     tree: Tree,
+    mode: CaptureMode,
     spool: Spool,
     barrier: Barrier,
     entries: Vec<Entry>,
     /// The version of each copy, or `None` if the file may have changed unnoticed.
     spooled: HashMap<FileId, Option<Version>>,
+    /// The changing files that did not fit into the spool, with their last listed version.
+    in_place: HashMap<FileId, Version>,
     /// Files that the consumer could not open, for example while their directory was renamed.
     missed: Mutex<HashSet<FileId>>,
 }
 
 impl Capture {
-    /// Lists the tree and starts the spool, a new directory that is removed on drop.
+    /// Lists the tree and starts the spool, a new directory that is removed on drop. An
+    /// empty path means that the disk has no space for one.
     pub fn begin(tree: Tree, spool: &Path, mode: CaptureMode) -> io::Result<Self> {
-        let spool = Spool::new(spool)?;
+        let spool = match Spool::new(spool) {
+            Err(error) if mode.survives(&error) => Spool::default(),
+            other => other?,
+        };
         let barrier = Barrier::new(&tree)?;
         let entries = tree.walk().collect::<io::Result<Vec<_>>>()?;
         let spooled = entries
@@ -56,10 +72,12 @@ impl Capture {
             .collect();
         let mut capture = Self {
             tree,
+            mode,
             spool,
             barrier,
             entries,
             spooled,
+            in_place: HashMap::new(),
             missed: Mutex::default(),
         };
         capture.copy_changes(None)?;
@@ -73,15 +91,39 @@ impl Capture {
 
     /// Whether the entry's contents must be read after [`Self::finish`].
     pub fn is_spooled(&self, entry: &Entry) -> bool {
-        entry.kind == Kind::File && self.spooled.contains_key(&entry.id())
+        entry.kind == Kind::File
+            && self.spooled.contains_key(&entry.id())
+            && !self.in_place.contains_key(&entry.id())
+    }
+
+    /// The changing files that have no copy, and so must be read before the thaw.
+    pub fn files_in_place(&self) -> impl Iterator<Item = &Entry> {
+        self.entries
+            .iter()
+            .filter(|entry| entry.kind == Kind::File && self.in_place.contains_key(&entry.id()))
+    }
+
+    /// Checks that [`Self::files_in_place`] have not changed since [`Self::finish`].
+    pub fn check_in_place(&self) -> io::Result<()> {
+        for entry in self.files_in_place() {
+            let version = self.tree.open(entry)?.map(|file| version_of(&file));
+            if version.transpose()?.as_ref() != self.in_place.get(&entry.id()) {
+                return Err(changed(&entry.path));
+            }
+        }
+        Ok(())
     }
 
     /// Opens the spooled copy or else the live file. Returns `None` if the live file has changed.
     pub fn open(&self, entry: &Entry) -> io::Result<Option<File>> {
         if self.is_spooled(entry) {
-            return File::open(self.spool.path(entry.id()))
+            return File::open(self.spool.path(entry.id())?)
                 .map(Some)
                 .map_err(at(&entry.path));
+        }
+        if self.in_place.contains_key(&entry.id()) {
+            // Reading it before the freeze leaves less to store during the freeze.
+            return self.tree.open(entry);
         }
         match self.tree.open(entry)? {
             Some(file) if is_unchanged(&file, entry)? => Ok(Some(file)),
@@ -167,6 +209,10 @@ impl Capture {
             let Some(version) = self.spooled.get_mut(&entry.id()) else {
                 continue;
             };
+            if let Some(listed) = self.in_place.get_mut(&entry.id()) {
+                *listed = entry.version();
+                continue;
+            }
             if *version == Some(entry.version()) || !copied.insert(entry.id()) {
                 continue;
             }
@@ -174,9 +220,14 @@ impl Capture {
             *version = None;
             let mut is_exact = false;
             if let Some(source) = self.tree.open(entry)? {
-                self.spool
-                    .update(entry, &source, deadline)
-                    .map_err(at(&entry.path))?;
+                match self.spool.update(entry, &source, deadline) {
+                    Err(error) if self.mode.survives(&error) => {
+                        self.spool.remove(entry.id());
+                        self.in_place.insert(entry.id(), entry.version());
+                        continue;
+                    }
+                    other => other.map_err(at(&entry.path))?,
+                }
                 is_exact = is_unchanged(&source, entry)?;
             }
             if !is_exact && deadline.is_some() {

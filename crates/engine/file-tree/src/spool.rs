@@ -14,9 +14,10 @@ use crate::{Entry, FileWriter, OwnerMap};
 /// Free space that the spool leaves for the workload.
 const RESERVE: u64 = 64 << 20;
 
-#[derive(Debug)]
+/// The default has no directory, and so no space.
+#[derive(Debug, Default)]
 pub(crate) struct Spool {
-    dir: PathBuf,
+    dir: Option<PathBuf>,
     /// The contents of the complete copies that are not reflinks.
     blocks: HashMap<FileId, Blocks>,
 }
@@ -38,15 +39,19 @@ fn check_space(file: &File, bytes: u64) -> io::Result<()> {
 
 impl Spool {
     pub(crate) fn new(dir: &Path) -> io::Result<Self> {
+        if dir.as_os_str().is_empty() {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
         crate::writer::empty_tree(dir, OwnerMap::current())?;
         Ok(Self {
-            dir: dir.to_owned(),
+            dir: Some(dir.to_owned()),
             blocks: HashMap::new(),
         })
     }
 
-    pub(crate) fn path(&self, (device, inode): FileId) -> PathBuf {
-        self.dir.join(format!("{device}-{inode}"))
+    pub(crate) fn path(&self, (device, inode): FileId) -> io::Result<PathBuf> {
+        let dir = self.dir.as_ref().ok_or(io::ErrorKind::StorageFull)?;
+        Ok(dir.join(format!("{device}-{inode}")))
     }
 
     /// Makes the copy equal to `source`, by a reflink or by writing the parts that differ.
@@ -61,7 +66,7 @@ impl Spool {
             .write(true)
             .create(true)
             .truncate(known.is_none())
-            .open(self.path(entry.id()))?;
+            .open(self.path(entry.id())?)?;
         let old = file.metadata()?;
         if known.is_none() && rustix::fs::ioctl_ficlone(&file, source).is_ok() {
             return Ok(());
@@ -94,13 +99,13 @@ impl Spool {
     /// Frees a copy's space. A copy that remains is overwritten or removed later.
     pub(crate) fn remove(&mut self, id: FileId) {
         self.blocks.remove(&id);
-        let _ = std::fs::remove_file(self.path(id));
+        let _ = self.path(id).and_then(std::fs::remove_file);
     }
 }
 
 impl Drop for Spool {
     fn drop(&mut self) {
         // The caller has to remove leftovers after a crash anyway.
-        let _ = std::fs::remove_dir_all(&self.dir);
+        let _ = self.dir.as_ref().map(std::fs::remove_dir_all);
     }
 }

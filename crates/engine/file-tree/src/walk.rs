@@ -10,6 +10,7 @@ use rustix::fs::{self, AtFlags, FileType, OFlags};
 use rustix::io::Errno;
 
 use crate::beneath::{self, if_present};
+use crate::entry::Version;
 use crate::{Entry, Kind, OwnerMap, at, xattrs};
 
 /// An open directory tree.
@@ -84,7 +85,11 @@ fn wait_for_write(file: &File) {
 }
 
 pub(crate) fn is_unchanged(file: &File, entry: &Entry) -> io::Result<bool> {
-    Ok(Entry::from_stat(Vec::new(), &fs::fstat(file)?).version() == entry.version())
+    Ok(version_of(file)? == entry.version())
+}
+
+pub(crate) fn version_of(file: &File) -> io::Result<Version> {
+    Ok(Entry::from_stat(Vec::new(), &fs::fstat(file)?).version())
 }
 
 /// An iterator over a tree that skips vanished files. It keeps one directory open at any depth.

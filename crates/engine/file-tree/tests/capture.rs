@@ -142,3 +142,32 @@ fn a_full_spool_fails_and_is_removed() {
     assert!(!spool.exists());
     holder.wait().unwrap();
 }
+
+fn without_space(fixture: &Fixture) -> Capture {
+    Capture::begin(fixture.tree("from"), "".as_ref(), CaptureMode::Changes).unwrap()
+}
+
+#[test]
+fn without_space_changing_files_are_read_in_place() {
+    let fixture = Fixture::new("echo old >f");
+    let mut capture = without_space(&fixture);
+    fixture.sh("echo newer >f; echo added >g");
+    capture.catch_up().unwrap();
+    assert_eq!(finish(&mut capture), "");
+    let read = |entry| io::read_to_string(capture.open(entry).unwrap().unwrap()).unwrap();
+    let contents: String = capture.files_in_place().map(read).collect();
+    assert_eq!(contents, "newer\nadded\n");
+    capture.check_in_place().unwrap();
+}
+
+#[test]
+fn a_change_to_a_file_in_place_during_the_freeze_is_detected() {
+    for change in ["echo more >>f", "rm f"] {
+        let fixture = Fixture::new("echo old >f");
+        let mut capture = without_space(&fixture);
+        fixture.sh("echo newer >f");
+        finish(&mut capture);
+        fixture.sh(change);
+        assert!(capture.check_in_place().is_err(), "{change}");
+    }
+}

@@ -44,7 +44,7 @@ pub struct SourcePaths {
     pub dir: PathBuf,
     /// Whether the worker built `dir`, with links that stand for the files they point to.
     pub is_view: bool,
-    /// An unused path for copies of files that change during a capture.
+    /// An unused path for copies of files that change during a capture. Empty if the disk is full.
     pub spool: PathBuf,
     /// Whether anything could write to the files when the task started.
     pub has_writer: bool,

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use prism_protocol::data_tasks::child::{FREEZE_LIMIT, SourcePaths, TaskEvent, TaskPlan};
-use prism_protocol::data_tasks::{DataOutcome, DataTaskSpec, RepositoryLocation};
+use prism_protocol::data_tasks::{DataOutcome, DataRef, DataTaskSpec, RepositoryLocation};
 use prism_protocol::{NodeError, NodeRpc};
 use prism_types::{Millis, Reason, Rejection};
 use tokio::runtime::Handle;
@@ -60,17 +60,7 @@ fn run(
     let (mut spools, mut staging) = (Vec::new(), None);
     for (index, source) in task.spec.sources().iter().enumerate() {
         let work = WorkDir::lock(shared, format!("{}-{index}", task.id));
-        let spool = work
-            .create(&sources::work_root(shared, source)?)
-            .map_err(io_rejection)?;
-        let view = spool.with_file_name("view");
-        let dir = sources::directory(shared, &task.spec, source, &view)?;
-        plan.sources.push(SourcePaths {
-            is_view: dir == view,
-            dir,
-            spool,
-            has_writer: sources::require_no_writer(shared, source).is_err(),
-        });
+        plan.sources.push(source_paths(shared, &task.spec, source, &work)?);
         spools.push(work);
     }
     if let Some(copy) = task.spec.staged_copy() {
@@ -100,6 +90,30 @@ fn run(
     }
     outcome.warnings.extend(warning);
     Ok(outcome)
+}
+
+fn source_paths(
+    shared: &WorkerShared,
+    spec: &DataTaskSpec,
+    source: &DataRef,
+    work: &WorkDir<'_>,
+) -> Result<SourcePaths, NodeError> {
+    use io::ErrorKind::{QuotaExceeded, StorageFull};
+    let can_read_in_place = matches!((spec, source), (DataTaskSpec::Backup(..), DataRef::Volume(_)));
+    let spool = match work.create(&sources::work_root(shared, source)?) {
+        Err(e) if can_read_in_place && matches!(e.kind(), StorageFull | QuotaExceeded) => {
+            PathBuf::new()
+        }
+        other => other.map_err(io_rejection)?,
+    };
+    let view = spool.with_file_name("view");
+    let dir = sources::directory(shared, spec, source, &view)?;
+    Ok(SourcePaths {
+        is_view: dir == view,
+        dir,
+        spool,
+        has_writer: sources::require_no_writer(shared, source).is_err(),
+    })
 }
 
 fn local_repository(shared: &WorkerShared, spec: &DataTaskSpec) -> Option<PathBuf> {

@@ -1,7 +1,8 @@
 //! Backs up several directories at one instant.
 //!
 //! Files that are not changing are uploaded first. The freeze only covers copying the others to a
-//! local spool, from which they are uploaded afterwards.
+//! local spool, from which they are uploaded afterwards. Those that do not fit into the spool are
+//! uploaded during the freeze.
 
 use std::collections::HashMap;
 use std::io;
@@ -87,18 +88,23 @@ fn files(capture: &Capture) -> impl Iterator<Item = &Entry> {
 fn capture_instant(
     uploads: &mut [SourceUpload],
     freezer: &mut dyn Freezer,
-) -> io::Result<(SystemTime, Duration)> {
+    read_in_place: &dyn Fn(&mut SourceUpload) -> Result<()>,
+) -> Result<(SystemTime, Duration)> {
     uploads
         .iter_mut()
-        .try_for_each(|upload| upload.capture.catch_up())?;
+        .try_for_each(|upload| upload.capture.catch_up())
+        .map_err(local_io)?;
     let started = Instant::now();
     let captured = freezer.freeze().and_then(|deadline| {
         uploads
             .iter_mut()
             .try_for_each(|upload| upload.capture.finish(deadline))
     });
+    let captured = captured
+        .map_err(local_io)
+        .and_then(|()| uploads.iter_mut().try_for_each(read_in_place));
     let time = SystemTime::now();
-    captured.and(freezer.thaw())?;
+    captured.and(freezer.thaw().map_err(local_io))?;
     Ok((time, started.elapsed()))
 }
 
@@ -142,7 +148,8 @@ impl Repository {
                 added_bytes: packer.take_added_bytes(),
             });
         }
-        let (time, frozen) = capture_instant(&mut uploads, freezer).map_err(local_io)?;
+        let read_in_place = |it: &mut SourceUpload| self.upload_in_place(&packer, it, progress);
+        let (time, frozen) = capture_instant(&mut uploads, freezer, &read_in_place)?;
         let mut snapshots = Vec::new();
         for (Source { labels, .. }, mut upload) in sources.iter().zip(uploads) {
             let (capture, contents) = (&upload.capture, &mut upload.contents);
@@ -169,6 +176,22 @@ impl Repository {
         packer.finish()?;
         self.commit(&lock, &mut snapshots)?;
         Ok(Backup { snapshots, frozen })
+    }
+
+    /// Stores the changing files that have no copy. Their writers must be frozen.
+    fn upload_in_place(
+        &self,
+        packer: &Packer<'_>,
+        upload: &mut SourceUpload,
+        progress: &Progress,
+    ) -> Result<()> {
+        let (capture, contents) = (&upload.capture, &mut upload.contents);
+        let files = Vec::from_iter(capture.files_in_place());
+        if !files.is_empty() {
+            self.upload(packer, capture, &files, contents, progress)?;
+            upload.added_bytes += packer.take_added_bytes();
+        }
+        capture.check_in_place().map_err(local_io)
     }
 
     fn commit(&self, lock: &Lock, snapshots: &mut [Snapshot]) -> Result<()> {

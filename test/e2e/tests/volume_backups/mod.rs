@@ -163,3 +163,9 @@ fn backed_up_data_waits_for_a_leader_until_its_start_is_forced() {
 fn a_drill_restores_the_workload_of_a_later_volume() {
     run(AS_ROOT, "later-workload");
 }
+
+#[test]
+#[needs(root)]
+fn a_node_with_a_full_disk_is_backed_up_at_one_instant() {
+    run(AS_ROOT, "full-node");
+}

@@ -59,7 +59,10 @@ fn mounts_without_data_of_the_workload_raise_nothing() {
         ("/srv/agent.sock", false),
         ("/tmp", false),
     ] {
-        assert!(under_cluster_schedule(binding(path, read_only, "")).is_empty(), "{path}");
+        assert!(
+            under_cluster_schedule(binding(path, read_only, "")).is_empty(),
+            "{path}"
+        );
     }
     let offered = with_volume("a", "");
     assert!(conditions(BackupScope::Cluster, VolumeAccess::ReadOnly, offered).is_empty());

@@ -57,7 +57,8 @@ impl HeldStart {
 
     /// The held starts of the worker in `data_dir`. Only valid while that worker runs.
     pub fn list(data_dir: &Path) -> Vec<Self> {
-        let read = |(_, path): (String, PathBuf)| serde_json::from_slice(&fs::read(path).ok()?).ok();
+        let read =
+            |(_, path): (String, PathBuf)| serde_json::from_slice(&fs::read(path).ok()?).ok();
         let mut all: Vec<Self> = prism_fs::entries(&data_dir.join(DIR))
             .filter_map(read)
             .collect();

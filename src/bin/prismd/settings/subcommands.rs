@@ -27,7 +27,11 @@ impl Args {
     pub(crate) fn end(&self) -> Option<Result<(Vec<PathBuf>, bool), String>> {
         if !matches!(
             self.command,
-            Some(DaemonCommand::End { .. } | DaemonCommand::ForceStart { .. } | DaemonCommand::Purge { .. })
+            Some(
+                DaemonCommand::End { .. }
+                    | DaemonCommand::ForceStart { .. }
+                    | DaemonCommand::Purge { .. }
+            )
         ) {
             return None;
         }

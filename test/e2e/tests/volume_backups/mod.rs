@@ -15,8 +15,10 @@ const MINIO: &str = "/opt/prism-test/servers/bin/minio";
 fn run(account: &str, name: &str) {
     // The ordinary account may be unable to read the checkout.
     let prepare = format!(
-        "cp '{}'/* .",
-        TestEnv::repo("test/e2e/tests/volume_backups")
+        "cp -r '{}'/* '{}' '{}' .",
+        TestEnv::repo("test/e2e/tests/volume_backups"),
+        TestEnv::repo("docs/how-to/database.md"),
+        TestEnv::repo("examples/postgres-standby"),
     );
     let lines =
         format!("{HELPERS}restic={RESTIC} minio={MINIO}\n. ./helpers.sh\n. ./{name}.sh{SHUTDOWN}");
@@ -168,4 +170,11 @@ fn a_drill_restores_the_workload_of_a_later_volume() {
 #[needs(root)]
 fn a_node_with_a_full_disk_is_backed_up_at_one_instant() {
     run(AS_ROOT, "full-node");
+}
+
+#[test]
+#[long]
+#[needs(root, postgres, tun)]
+fn a_promoted_standby_has_every_committed_row() {
+    run(AS_ROOT, "standby");
 }

@@ -33,7 +33,10 @@ fn losses(cluster: &TestCluster, services: Vec<StackService>) -> Vec<DataEffect>
     let changes = check_stack(&cluster.state, &request, cluster.now).unwrap();
     let action = DataAction::ApplyStack(&request.spec, &changes);
     let effects = data_impact(&cluster.state, &action).into_iter();
-    effects.map(|it| it.effect).filter(|it| it.is_loss()).collect()
+    effects
+        .map(|it| it.effect)
+        .filter(|it| it.is_loss())
+        .collect()
 }
 
 #[test]

@@ -9,7 +9,8 @@ use std::collections::BTreeMap;
 use prism_types::{Backoff, Condition, ConditionKind, Millis, Name, Reason, Rejection, TimeMs};
 
 use crate::{
-    DataSubject, OperationKind, OperationRecord, OperationRequest, RepositoryRecord, State, WorkloadRecord,
+    DataSubject, OperationKind, OperationRecord, OperationRequest, RepositoryRecord, State,
+    WorkloadRecord,
 };
 
 const RETRY_INTERVAL: Millis = Millis(300_000);
@@ -142,9 +143,12 @@ impl State {
             let user = user.map(|(since, it)| (since, Omission::DataUser(it)));
             // A volume backup may wait for an attempt that is later than either.
             let latest = settings.iter().chain(&user).map(|it| it.0).max();
-            let (changed, lacks) = latest
-                .zip(settings.or(user).map(|it| it.1))
-                .or_else(|| Some((self.change_to_follow(repository, time, now)?, Omission::Change)))?;
+            let (changed, lacks) = latest.zip(settings.or(user).map(|it| it.1)).or_else(|| {
+                Some((
+                    self.change_to_follow(repository, time, now)?,
+                    Omission::Change,
+                ))
+            })?;
             Some(OutdatedBackup {
                 repository,
                 changed,

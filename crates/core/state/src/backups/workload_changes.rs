@@ -52,7 +52,11 @@ impl State {
     }
 
     /// Counts a backup that has only been requested, so that it can wait for the cluster's.
-    fn mounts_backed_up_data(&self, workload: &WorkloadRecord, only: Option<&[DataSubject]>) -> bool {
+    fn mounts_backed_up_data(
+        &self,
+        workload: &WorkloadRecord,
+        only: Option<&[DataSubject]>,
+    ) -> bool {
         let Some(spec) = self.workload_spec(workload.id) else {
             return false;
         };
@@ -70,10 +74,7 @@ impl State {
     }
 
     /// When a request last changed a workload, a stack or a workload's secret within `period`.
-    pub(super) fn last_workload_change(
-        &self,
-        period: &RangeInclusive<TimeMs>,
-    ) -> Option<TimeMs> {
+    pub(super) fn last_workload_change(&self, period: &RangeInclusive<TimeMs>) -> Option<TimeMs> {
         let specs = self.workloads().filter_map(|it| self.workload_spec(it.id));
         let secrets = specs
             .flat_map(|spec| {

@@ -148,7 +148,9 @@ impl<'a> Redeploy<'a> {
         }
         users.retain(|it| {
             let change = self.changes.get(&it.name);
-            self.state.workload_named(self.namespace, &it.name).is_none()
+            self.state
+                .workload_named(self.namespace, &it.name)
+                .is_none()
                 && change.is_none_or(|change| !change.had(mount.source))
         });
         shifted_for_all(&mount, &users)

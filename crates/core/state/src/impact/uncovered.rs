@@ -43,16 +43,24 @@ impl State {
             BackupScope::Subject(_) => false,
             BackupScope::Stack(namespace, name) => {
                 workload.namespace == *namespace
-                    && self.origin_stack(workload).is_some_and(|it| it.name == *name)
+                    && self
+                        .origin_stack(workload)
+                        .is_some_and(|it| it.name == *name)
             }
             BackupScope::Cluster => true,
         }
     }
 
     fn describe_uncovered(&self, workload: &WorkloadRecord) -> Option<String> {
-        let spec = self.workload_spec(workload.id).filter(|_| !workload.deleting)?;
+        let spec = self
+            .workload_spec(workload.id)
+            .filter(|_| !workload.deleting)?;
         let listed = spec.labels.get(EXTERNAL_LABEL).map_or("", String::as_str);
-        let is_external = |at: &str| listed.split(',').any(|it| Path::new(it.trim()) == Path::new(at));
+        let is_external = |at: &str| {
+            listed
+                .split(',')
+                .any(|it| Path::new(it.trim()) == Path::new(at))
+        };
         let mut found = BTreeSet::new();
         for data in MountedData::all(self, workload) {
             if !is_external(data.mount.at) {
@@ -74,7 +82,9 @@ impl State {
 
     fn unmanaged_source(&self, data: &MountedData<'_>) -> Option<String> {
         match data.mount.source {
-            MountSource::HostPath(path) if !is_temporary(path) => Some(data.mount.source.describe()),
+            MountSource::HostPath(path) if !is_temporary(path) => {
+                Some(data.mount.source.describe())
+            }
             MountSource::Named(name, _) if data.mount.managed.is_none() => {
                 let offers = &self.node(data.node)?.record().offers.volumes;
                 let (_, access) = offers.iter().find(|it| it.0.as_str() == name)?;
@@ -90,5 +100,7 @@ impl State {
 fn is_temporary(path: &Path) -> bool {
     let shared = ["/tmp", "/var/tmp", "/var/cache", "/var/log"];
     shared.iter().any(|it| path == Path::new(it))
-        || path.extension().is_some_and(|it| it == "sock" || it == "socket")
+        || path
+            .extension()
+            .is_some_and(|it| it == "sock" || it == "socket")
 }

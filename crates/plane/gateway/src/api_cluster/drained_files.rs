@@ -25,7 +25,10 @@ impl DrainedFiles {
         // The workloads of a node are unrelated, so each is judged alone.
         let mut workloads = BTreeMap::<(Name, Name), Vec<SurveyedReplica>>::new();
         for it in own_files::survey(app, replicas).await {
-            let key = (it.replica.spec.namespace.clone(), it.replica.workload.clone());
+            let key = (
+                it.replica.spec.namespace.clone(),
+                it.replica.workload.clone(),
+            );
             workloads.entry(key).or_default().push(it);
         }
         let describe = |s: &State| {

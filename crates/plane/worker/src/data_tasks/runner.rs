@@ -60,7 +60,8 @@ fn run(
     let (mut spools, mut staging) = (Vec::new(), None);
     for (index, source) in task.spec.sources().iter().enumerate() {
         let work = WorkDir::lock(shared, format!("{}-{index}", task.id));
-        plan.sources.push(source_paths(shared, &task.spec, source, &work)?);
+        plan.sources
+            .push(source_paths(shared, &task.spec, source, &work)?);
         spools.push(work);
     }
     if let Some(copy) = task.spec.staged_copy() {
@@ -99,7 +100,10 @@ fn source_paths(
     work: &WorkDir<'_>,
 ) -> Result<SourcePaths, NodeError> {
     use io::ErrorKind::{QuotaExceeded, StorageFull};
-    let can_read_in_place = matches!((spec, source), (DataTaskSpec::Backup(..), DataRef::Volume(_)));
+    let can_read_in_place = matches!(
+        (spec, source),
+        (DataTaskSpec::Backup(..), DataRef::Volume(_))
+    );
     let spool = match work.create(&sources::work_root(shared, source)?) {
         Err(e) if can_read_in_place && matches!(e.kind(), StorageFull | QuotaExceeded) => {
             PathBuf::new()

@@ -193,7 +193,9 @@ pub fn lost_session() -> Option<Capability> {
 
 /// Returns a failed check if this account's node has work that waits for a leader.
 pub fn held_work() -> Option<Capability> {
-    let why = worker_data_dirs().find_map(|data| backend::get()?.held_work(&data))?;
+    let server = server_data_dir().map(|base| base.join("server"));
+    let mut nodes = worker_data_dirs().chain(server);
+    let why = nodes.find_map(|data| backend::get()?.held_work(&data))?;
     Some(Capability {
         name: "held-work".to_owned(),
         works: false,

@@ -48,7 +48,11 @@ fn sees_data(spec: &InstanceSpec, old: &DataMount<'_>) -> bool {
     let all = DataMount::all(spec);
     let covering = all.iter().filter(|it| it.covers(old.at));
     let innermost = covering.max_by_key(|it| it.at.len());
-    !old.source.is_per_slot() && innermost.is_some_and(|it| it.shows(old))
+    let is_in_place = |it: &DataMount<'_>| match it.source == old.source {
+        true => it.at == old.at,
+        false => it.shows(old),
+    };
+    !old.source.is_per_slot() && innermost.is_some_and(is_in_place)
 }
 
 /// Whether the spec stores data at, above or below the old mount point.

@@ -54,6 +54,12 @@ Ctrl-C kills the workloads that are still in their grace period.
 
 For cluster options, see `prismd --help`.";
 
+pub(crate) const FORCE_START_NOTES: &str = "\
+After a restart, a node starts no work on backed-up data until it reaches a
+leader, because the data may have been recovered on another node. Force a start
+only if you know that it was not. Otherwise two copies accept writes, and the
+cluster keeps only those of the recovered copy.";
+
 /// Hides the cluster, store and issuer flags from `prismd dev --help`. They are still parsed.
 ///
 /// clap does not propagate a global flag to a subcommand that already defines it, so `dev` gets
@@ -120,9 +126,3 @@ mod tests {
         }
     }
 }
-
-pub(crate) const FORCE_START_NOTES: &str = "\
-After a restart, a node starts no work on backed-up data until it reaches a
-leader, because the data may have been recovered on another node. Force a start
-only if you know that it was not. Otherwise two copies accept writes, and the
-cluster keeps only those of the recovered copy.";

@@ -15,8 +15,10 @@ const MINIO: &str = "/opt/prism-test/servers/bin/minio";
 fn run(account: &str, name: &str) {
     // The ordinary account may be unable to read the checkout.
     let prepare = format!(
-        "cp '{}'/* .",
-        TestEnv::repo("test/e2e/tests/volume_backups")
+        "cp -r '{}'/* '{}' '{}' .",
+        TestEnv::repo("test/e2e/tests/volume_backups"),
+        TestEnv::repo("docs/how-to/database.md"),
+        TestEnv::repo("examples/postgres-standby"),
     );
     let lines =
         format!("{HELPERS}restic={RESTIC} minio={MINIO}\n. ./helpers.sh\n. ./{name}.sh{SHUTDOWN}");
@@ -159,4 +161,31 @@ fn a_drain_moves_a_stopped_sandbox() {
 #[needs(root)]
 fn a_move_fails_if_its_service_crashes_on_the_target() {
     run(AS_ROOT, "move-crash");
+}
+
+#[test]
+#[long]
+#[needs(root)]
+fn backed_up_data_waits_for_a_leader_until_its_start_is_forced() {
+    run(AS_ROOT, "held-start");
+}
+
+#[test]
+#[long]
+#[needs(root)]
+fn a_drill_restores_the_workload_of_a_later_volume() {
+    run(AS_ROOT, "later-workload");
+}
+
+#[test]
+#[needs(root)]
+fn a_node_with_a_full_disk_is_backed_up_at_one_instant() {
+    run(AS_ROOT, "full-node");
+}
+
+#[test]
+#[long]
+#[needs(root, postgres, tun)]
+fn a_promoted_standby_has_every_committed_row() {
+    run(AS_ROOT, "standby");
 }

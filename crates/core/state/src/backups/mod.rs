@@ -20,6 +20,7 @@ mod subject;
 mod terms;
 mod trust;
 mod whole_cluster;
+mod workload_changes;
 
 use std::collections::{BTreeMap, BTreeSet};
 

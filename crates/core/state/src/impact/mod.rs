@@ -9,6 +9,8 @@ mod own_files;
 mod remount;
 mod removal;
 mod stack;
+mod successors;
+mod uncovered;
 mod update;
 
 use prism_spec::{StackSpec, WorkloadSpec};

@@ -7,6 +7,7 @@ pub(crate) mod certificates;
 pub(crate) mod changes;
 pub(crate) mod cluster;
 pub(crate) mod conditions;
+mod drained_files;
 pub(crate) mod explain;
 pub(crate) mod gossip_keys;
 pub(crate) mod impact_preview;

@@ -73,6 +73,10 @@ fn back_up_state(cluster: &mut TestCluster, is_on_demand: bool) {
         is_final: false,
         is_on_demand,
         terms: None,
+        generation: 0,
+        volume_generation: None,
+        is_before_shrink: false,
+        integrity: Default::default(),
     };
     run(cluster, BackupCommand::AddBackups(vec![backup]));
     wait(cluster, 1);

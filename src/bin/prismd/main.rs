@@ -231,11 +231,24 @@ impl From<NodeError> for FatalError {
 }
 
 fn start_logging(settings: &Settings) {
-    // `openraft` is very noisy at `info`.
     let level = settings.log_level.parse().unwrap_or(LevelFilter::INFO);
-    let filter = Targets::new()
+    // `openraft` is very noisy at `info`, and warns of every failed call. The store logs when a
+    // server becomes unreachable instead.
+    let mut filter = Targets::new()
         .with_default(level)
         .with_target("openraft", level.min(LevelFilter::WARN));
+    if level < LevelFilter::DEBUG {
+        let errors = level.min(LevelFilter::ERROR);
+        filter = filter.with_targets([
+            ("openraft::core", errors),
+            ("openraft::engine::handler::replication_handler", errors),
+            ("openraft::replication", errors),
+            (
+                "openraft::replication::snapshot_transmitter",
+                LevelFilter::OFF,
+            ),
+        ]);
+    }
     let log = tracing_subscriber::fmt::layer()
         .with_writer(journal::Stderr::new(settings.log_json))
         // Logging errors would go to standard error too, which panics if it is unwritable, such as

@@ -93,6 +93,7 @@ pub use cluster::fit::{
     lacks_isolation_or_image, node_value, unmet_constraint,
 };
 pub use cluster::guest_fit::lacks_shared_volumes;
+pub use cluster::health::{InstanceTracker, ReplicaProgress, ReplicaTracker};
 pub use cluster::history::{HistoryRecord, RemovedEvents};
 pub use cluster::key::{event_key, events_prefix, history_key, meta_key};
 pub use cluster::member::{

@@ -17,6 +17,7 @@ mod federation;
 mod generations;
 mod gossip;
 mod guest_features;
+mod health;
 mod job_messages;
 mod jobs;
 mod ledger;

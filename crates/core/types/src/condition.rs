@@ -47,6 +47,18 @@ crate::named_enum! {
         AgentStorage = "agent_storage",
         /// The journal or state of an agent is near its limit.
         AgentCapacity = "agent_capacity",
+        /// A server does not respond or store new entries, or the list of voters cannot be changed.
+        ServerReplication = "server_replication",
+        /// The identity provider cannot be asked about logged-in users.
+        LoginRenewal = "login_renewal",
+        /// A volume is lost, or its node is offline.
+        VolumeUnavailable = "volume_unavailable",
+        /// An instance has been starting or stopping for a long time, with no reason given.
+        InstanceStalled = "instance_stalled",
+        /// Another loop of the leader, which the subject names, fails or hangs.
+        ClusterMaintenance = "cluster_maintenance",
+        /// Another loop of a node, which the subject names, fails or hangs.
+        NodeMaintenance = "node_maintenance",
         /// A deleted workload's volumes cannot be removed.
         VolumeRemoval = "volume_removal",
         /// A node cannot remove old logs.

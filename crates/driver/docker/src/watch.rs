@@ -8,8 +8,9 @@ use std::time::Duration;
 use bollard::models::{ContainerSummary, ContainerSummaryStateEnum, EventMessage};
 use bollard::query_parameters::{EventsOptions, ListContainersOptions};
 use futures::StreamExt;
+use prism_background::{CallFailure, LoopRunner};
 use prism_driver::{DriverError, DriverResult, InventoryEntry};
-use prism_types::{DriftKind, GRACE, InstanceId, TimeMs, signal_number};
+use prism_types::{ConditionKind, DriftKind, GRACE, InstanceId, TimeMs, signal_number};
 
 use crate::engine::{EngineClient, classify, request};
 use crate::labels::{
@@ -37,16 +38,26 @@ impl DockerHost {
     }
 
     async fn watch_disks(self: Arc<Self>) {
+        let mut runner =
+            LoopRunner::on_node(ConditionKind::NodeMaintenance.of("docker disk limits"))
+                .every(DISK_CHECK_INTERVAL);
         loop {
-            tokio::time::sleep(DISK_CHECK_INTERVAL).await;
-            let Ok(engine) = self.engine().await else {
-                continue;
-            };
-            for instance in self.tracked() {
-                if let Err(e) = enforce_disk_limit(&engine, &instance).await {
-                    tracing::warn!(instance = %instance.id, error = %e, "could not check a container's disk limit");
+            runner.pause().await;
+            let round = async {
+                let Ok(engine) = self.engine().await else {
+                    return Ok(());
+                };
+                let mut outcome = Ok(());
+                for instance in self.tracked() {
+                    if let Err(error) = enforce_disk_limit(&engine, &instance).await {
+                        outcome =
+                            Err(CallFailure::later(error)
+                                .context(format!("instance {}", instance.id)));
+                    }
                 }
-            }
+                outcome
+            };
+            runner.round(round).await;
         }
     }
 

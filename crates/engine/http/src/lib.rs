@@ -4,6 +4,7 @@
 #![forbid(unsafe_code)]
 
 mod address_policy;
+mod call_outcome;
 mod connector;
 mod download;
 mod no_proxy;
@@ -26,6 +27,7 @@ use ureq::unversioned::resolver::DefaultResolver;
 use ureq::{Agent, Body};
 
 pub use address_policy::AddressPolicy;
+pub use call_outcome::call_failure;
 pub use connector::{Connector, RequestSender, Socket, Stream, TlsRequired, authority, is_local};
 pub use download::download;
 pub use no_proxy::NoProxy;

@@ -32,7 +32,8 @@ pub(crate) struct Hello {
 
 /// A request from one server to another.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum RaftRequest {
+#[doc(hidden)]
+pub enum RaftRequest {
     Append(AppendEntriesRequest<Types>),
     Vote(VoteRequest<Types>),
     PreVote(VoteRequest<Types>),
@@ -55,7 +56,7 @@ impl RaftRequest {
 
 /// A chunk of a snapshot. Chunks are sent in order.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct SnapshotChunk {
+pub struct SnapshotChunk {
     pub(crate) vote: Vote,
     pub(crate) meta: SnapshotMeta,
     pub(crate) offset: u64,
@@ -65,7 +66,8 @@ pub(crate) struct SnapshotChunk {
 
 /// The response to a [`RaftRequest`].
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum RaftResponse {
+#[doc(hidden)]
+pub enum RaftResponse {
     Append(AppendEntriesResponse<Types>),
     Vote(VoteResponse<Types>),
     Transfer(TransferLeaderResponse<Types>),

@@ -4,6 +4,7 @@ pub use crate::command::{ApplyResponse, Command, Proposal, Write};
 pub use crate::disk::lock::DirLock;
 pub use crate::disk::space::DiskSpace;
 pub use crate::disk::sync_file;
+pub use crate::exchange::{RaftRequest, RaftResponse};
 pub use crate::log::frame::{FRAME_HEADER, Frame, decode, encode, entry, find_later_write};
 pub use crate::log::storage::Log;
 pub use crate::log::zero_fill::ZeroFill;

@@ -7,6 +7,7 @@
 
 mod cluster;
 mod command;
+mod commit_floor;
 mod config;
 mod disk;
 mod error;

@@ -16,9 +16,12 @@ use openraft::raft::{
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{BasicNode, OptionalSend};
+use prism_background::ConditionSet;
+use prism_types::ConditionKind;
 use tokio::io::AsyncReadExt;
 use tokio::sync::{mpsc, oneshot};
 
+use crate::commit_floor::CommitFloor;
 use crate::exchange::{self, Hello, RaftRequest, RaftResponse, SnapshotChunk, VERSION};
 use crate::idle_streams::IdleStreams;
 use crate::peers::{Dial, PeerStream};
@@ -45,6 +48,9 @@ pub(crate) struct Network {
     /// `None` for a single-node store, where all calls fail.
     pub(crate) dial: Option<Arc<dyn Dial>>,
     pub(crate) idle: IdleStreams,
+    pub(crate) floor: CommitFloor,
+    /// The last error of each address. openraft's own report of every attempt is not logged.
+    pub(crate) errors: Arc<ConditionSet>,
 }
 
 /// An encoded request and its response channel.
@@ -60,6 +66,7 @@ pub(crate) struct PeerClient {
     me: u64,
     target: u64,
     calls: mpsc::Sender<Call>,
+    floor: CommitFloor,
 }
 
 impl RaftNetworkFactory<Types> for Network {
@@ -74,15 +81,14 @@ impl RaftNetworkFactory<Types> for Network {
                 from: me,
                 to: target,
             };
-            prism_spawn::task(run_connection(
-                dial,
-                self.idle.clone(),
-                address,
-                hello,
-                inbox,
-            ));
+            prism_spawn::task(run_connection(dial, self.clone(), address, hello, inbox));
         }
-        PeerClient { me, target, calls }
+        PeerClient {
+            me,
+            target,
+            calls,
+            floor: self.floor.clone(),
+        }
     }
 }
 
@@ -107,7 +113,7 @@ async fn with_timeout<T>(
 /// Sends calls to one peer sequentially until its client is dropped.
 async fn run_connection(
     dial: Arc<dyn Dial>,
-    idle: IdleStreams,
+    Network { idle, errors, .. }: Network,
     address: String,
     hello: Hello,
     mut calls: mpsc::Receiver<Call>,
@@ -125,6 +131,7 @@ async fn run_connection(
             Ok(RaftResponse::No(why)) => Err(io::Error::other(why)),
             result => result,
         };
+        errors.report(ConditionKind::ServerReplication.of(&address), &result);
         if result.is_err() {
             stream = None;
         } else if let Some(open) = stream.take_if(|_| matches!(result, Ok(RaftResponse::Vote(_)))) {
@@ -163,6 +170,11 @@ async fn round_trip(
 impl PeerClient {
     async fn call(&self, request: &RaftRequest) -> io::Result<RaftResponse> {
         let no_transport = || io::Error::other("this server has no transport to other servers");
+        if let RaftRequest::Vote(own) | RaftRequest::PreVote(own) = request
+            && self.floor.excludes(own)
+        {
+            return Err(io::Error::other("this server lacks committed entries"));
+        }
         let (responder, receiver) = oneshot::channel();
         let message = exchange::encode(request)?;
         let timeout = match request {

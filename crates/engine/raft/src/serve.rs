@@ -6,9 +6,11 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use openraft::alias::SnapshotOf;
-use openraft::raft::AppendEntriesResponse;
+use openraft::async_runtime::watch::WatchReceiver;
+use openraft::raft::{AppendEntriesResponse, VoteResponse};
 
 use crate::cluster::LeaderContact;
+use crate::commit_floor::CommitFloor;
 use crate::exchange::{
     self, Hello, RaftRequest, RaftResponse, SnapshotChunk, VERSION, VERSION_MIN,
 };
@@ -17,7 +19,7 @@ use crate::raft::{Raft, Types};
 use crate::snapshot::SnapshotFile;
 
 /// A snapshot being received. Its temporary file is removed on drop.
-struct IncomingSnapshot {
+pub(crate) struct IncomingSnapshot {
     file: File,
     path: PathBuf,
     size: u64,
@@ -37,6 +39,7 @@ pub(crate) struct RaftHandler<'a> {
     pub(crate) server_id: u64,
     pub(crate) dir: &'a Path,
     pub(crate) leader_contact: &'a LeaderContact,
+    pub(crate) floor: &'a CommitFloor,
 }
 
 /// Handles requests until the peer closes the stream.
@@ -82,14 +85,23 @@ pub(crate) async fn serve(handler: RaftHandler<'_>, mut stream: impl PeerStream)
     }
 }
 
-async fn answer(
+pub(crate) async fn answer(
     handler: RaftHandler<'_>,
     incoming: &mut Option<IncomingSnapshot>,
     rpc: RaftRequest,
 ) -> RaftResponse {
     let raft = handler.raft;
     let reject = |reason: &dyn ToString| RaftResponse::No(reason.to_string());
+    if let RaftRequest::Append(request) = &rpc {
+        handler.floor.raise(request.leader_commit);
+    }
     match rpc {
+        RaftRequest::Vote(request) | RaftRequest::PreVote(request)
+            if handler.floor.excludes(&request) =>
+        {
+            let vote = raft.server_metrics().borrow_watched().vote;
+            RaftResponse::Vote(VoteResponse::new(vote, None, false))
+        }
         RaftRequest::Append(request) => match raft.append_entries(request).await {
             Ok(answer) => {
                 if !matches!(answer, AppendEntriesResponse::HigherVote(_)) {

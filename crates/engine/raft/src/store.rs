@@ -10,13 +10,14 @@ use prism_store::{
     Batch, BoxFuture, Item, Key, KeyRange, Leadership, Page, Revision, SharedTable, SnapshotPin,
     Status, Store, StoreError, Table, Watch,
 };
-use prism_types::Fence;
+use prism_types::{ConditionKind, Fence};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
 
 use crate::cluster::LeaderContact;
 use crate::command::Write;
 use crate::disk::{self, DirLock, Disk};
+use crate::exchange::{RaftRequest, RaftResponse};
 use crate::log::{self, Log};
 use crate::machine::StateMachine;
 use crate::network::Network;
@@ -35,6 +36,7 @@ pub struct RaftStore {
     pub(crate) server: u64,
     dir: PathBuf,
     leader_contact: Arc<LeaderContact>,
+    network: Network,
     log: Log,
     snapshots: Arc<Snapshots>,
     lock: Arc<DirLock>,
@@ -79,7 +81,16 @@ pub async fn open_with(config: Config, sync: disk::SyncFn) -> Result<Arc<RaftSto
         machine,
     } = opened;
     let table = Arc::clone(&machine.table);
-    let raft = start(&config, log.clone(), machine).await.map_err(failed)?;
+    let network = Network {
+        me: config.server,
+        dial: config.dial.clone(),
+        idle: Default::default(),
+        floor: Default::default(),
+        errors: Arc::default(),
+    };
+    let raft = start(&config, network.clone(), log.clone(), machine)
+        .await
+        .map_err(failed)?;
     let (jobs, inbox) = mpsc::channel(queue::CAPACITY);
     prism_spawn::task(serve(raft.clone(), Arc::clone(&table), inbox));
     let snapshot_task = snapshot_loop(
@@ -97,6 +108,7 @@ pub async fn open_with(config: Config, sync: disk::SyncFn) -> Result<Arc<RaftSto
         server: config.server,
         dir: config.dir,
         leader_contact,
+        network,
         log,
         snapshots,
         lock,
@@ -152,13 +164,13 @@ impl OpenedStorage {
 }
 
 /// Starts Raft. In a single-server cluster, waits until this server is the leader and has applied all durable entries.
-async fn start(config: &Config, log: Log, machine: StateMachine) -> Result<Raft, String> {
+async fn start(
+    config: &Config,
+    network: Network,
+    log: Log,
+    machine: StateMachine,
+) -> Result<Raft, String> {
     let server = config.server;
-    let network = Network {
-        me: server,
-        dial: config.dial.clone(),
-        idle: crate::idle_streams::IdleStreams::default(),
-    };
     let text = |error: &dyn ToString| error.to_string();
     let settings = raft::config(config.election_timeout_ms);
     let raft = Raft::new(server, settings, network, log, machine)
@@ -168,7 +180,7 @@ async fn start(config: &Config, log: Log, machine: StateMachine) -> Result<Raft,
         if !cluster::is_only_server(&raft, server) {
             return Ok(raft);
         }
-        // Timers are disabled, so an election interrupted by a crash must be restarted explicitly.
+        // Timers are disabled, so the election must be started explicitly.
         if !raft.is_leader() {
             raft.trigger().elect(false).await.map_err(|e| text(&e))?;
         }
@@ -242,6 +254,13 @@ impl RaftStore {
         self.table.status(leader)
     }
 
+    /// Why the last call to the server at `address` failed, unless it succeeded.
+    pub fn peer_error(&self, address: &str) -> Option<String> {
+        self.network
+            .errors
+            .message(&ConditionKind::ServerReplication.of(address))
+    }
+
     /// This server's ID.
     pub fn number(&self) -> u64 {
         self.server
@@ -258,13 +277,23 @@ impl RaftStore {
     /// # Errors
     /// Fails on an I/O error, a malformed message or a rejected handshake.
     pub async fn serve(&self, stream: impl PeerStream) -> io::Result<()> {
-        let handler = serve::RaftHandler {
+        serve::serve(self.handler(), stream).await
+    }
+
+    /// Handles one request without a stream, for tests.
+    #[doc(hidden)]
+    pub async fn answer(&self, request: RaftRequest) -> RaftResponse {
+        serve::answer(self.handler(), &mut None, request).await
+    }
+
+    fn handler(&self) -> serve::RaftHandler<'_> {
+        serve::RaftHandler {
             raft: &self.raft,
             server_id: self.server,
             dir: &self.dir,
             leader_contact: &self.leader_contact,
-        };
-        serve::serve(handler, stream).await
+            floor: &self.network.floor,
+        }
     }
 
     /// Stops the store. Acknowledged writes are on disk, and pending writes fail. Returns once the

@@ -8,5 +8,6 @@ mod conformance;
 mod crash;
 mod damage;
 mod open;
+mod reverted_disk;
 mod servers;
 mod unit;

@@ -13,14 +13,14 @@ use tokio::task::JoinHandle;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-struct Servers {
-    net: Arc<Net>,
-    dir: tempfile::TempDir,
-    log_bytes: u64,
+pub struct Servers {
+    pub net: Arc<Net>,
+    pub dir: tempfile::TempDir,
+    pub log_bytes: u64,
 }
 
 impl Servers {
-    fn new() -> Self {
+    pub fn new() -> Self {
         Self {
             net: Arc::default(),
             dir: tempfile::tempdir().unwrap(),
@@ -28,7 +28,7 @@ impl Servers {
         }
     }
 
-    async fn start(&self, server: u64) -> Arc<RaftStore> {
+    pub async fn start(&self, server: u64) -> Arc<RaftStore> {
         let mut config = Config::new(self.dir.path().join(server.to_string()));
         config.server = server;
         config.bootstrap = server == 1;
@@ -40,7 +40,7 @@ impl Servers {
         store
     }
 
-    async fn stop(&self, server: u64) {
+    pub async fn stop(&self, server: u64) {
         let store = self.net.stores.lock().unwrap().remove(&server).unwrap();
         store.close().await;
     }
@@ -54,7 +54,7 @@ impl Servers {
         store
     }
 
-    async fn three(&self) -> (Vec<Arc<RaftStore>>, Leadership) {
+    pub async fn three(&self) -> (Vec<Arc<RaftStore>>, Leadership) {
         let one = self.start(1).await;
         one.readdress(1, "at-1").await.unwrap();
         let leadership = one.lead().await.unwrap();
@@ -65,19 +65,19 @@ impl Servers {
     }
 }
 
-async fn put(store: &RaftStore, fence: Fence, key: &str) -> Result<(), StoreError> {
+pub async fn put(store: &RaftStore, fence: Fence, key: &str) -> Result<(), StoreError> {
     store
         .commit(fence, Batch::new().put(key.to_owned(), "x"))
         .await
         .map(drop)
 }
 
-async fn has_key(store: &RaftStore, key: &str) -> bool {
+pub async fn has_key(store: &RaftStore, key: &str) -> bool {
     store.get(key.as_bytes(), None).await.unwrap().is_some()
 }
 
 #[track_caller]
-fn wait_until(what: &str, mut condition: impl FnMut() -> bool) -> impl Future<Output = ()> {
+pub fn wait_until(what: &str, mut condition: impl FnMut() -> bool) -> impl Future<Output = ()> {
     let what = what.to_owned();
     async move {
         let deadline = tokio::time::Instant::now() + TIMEOUT;
@@ -89,7 +89,7 @@ fn wait_until(what: &str, mut condition: impl FnMut() -> bool) -> impl Future<Ou
 }
 
 /// Waits for one of `stores` to become the leader and returns it with its leadership.
-async fn wait_for_leader(stores: &[Arc<RaftStore>]) -> (Arc<RaftStore>, Leadership) {
+pub async fn wait_for_leader(stores: &[Arc<RaftStore>]) -> (Arc<RaftStore>, Leadership) {
     let deadline = tokio::time::Instant::now() + TIMEOUT;
     let mut last_error = None;
     loop {
@@ -113,7 +113,7 @@ async fn wait_for_leader(stores: &[Arc<RaftStore>]) -> (Arc<RaftStore>, Leadersh
     }
 }
 
-async fn wait_for_convergence(stores: &[Arc<RaftStore>]) {
+pub async fn wait_for_convergence(stores: &[Arc<RaftStore>]) {
     let state = |s: &Arc<RaftStore>| (s.status().revision, s.status().fence, s.status().keys);
     let first = state(&stores[0]);
     wait_until("all to be equal", || {

@@ -3,7 +3,6 @@
 #![forbid(unsafe_code)]
 
 pub mod catalog;
-mod conditions;
 mod listener;
 pub mod logs;
 mod metric;
@@ -11,7 +10,6 @@ mod process;
 mod registry;
 pub mod trace;
 
-pub use conditions::{ConditionSet, node_conditions};
 pub use listener::serve_worker_metrics;
 pub use metric::{Counter, Descriptor, Gauge, Histogram};
 pub use process::process_metrics;

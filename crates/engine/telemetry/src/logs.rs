@@ -12,6 +12,8 @@ use opentelemetry_proto::tonic::logs::v1::{LogRecord, ResourceLogs, ScopeLogs};
 use opentelemetry_proto::tonic::resource::v1::Resource;
 use prost::Message;
 
+use prism_background::CallOutcome;
+
 use crate::trace::{Collector, MAX_RESPONSE, attribute};
 use crate::{catalog, global};
 
@@ -37,14 +39,18 @@ pub fn is_enabled() -> bool {
     DESTINATION.get().is_some()
 }
 
-/// Sends the batches in one request. Blocks.
+/// Sends the batches in one request, and returns the number of lines that the collector rejected. Blocks.
 ///
 /// # Errors
 /// Fails if the caller should send them again later.
-pub fn export(batches: Vec<LogBatch>) -> io::Result<()> {
+pub fn export(batches: Vec<LogBatch>) -> CallOutcome<u64> {
+    send(batches).map_err(|error| prism_http::call_failure(&error))
+}
+
+fn send(batches: Vec<LogBatch>) -> io::Result<u64> {
     let count: u64 = batches.iter().map(|it| it.lines.len() as u64).sum();
     let Some((collector, agent)) = DESTINATION.get().filter(|_| count > 0) else {
-        return Ok(());
+        return Ok(0);
     };
     let resource_logs = batches.into_iter().map(encode).collect();
     let response = collector.send(
@@ -54,7 +60,6 @@ pub fn export(batches: Vec<LogBatch>) -> io::Result<()> {
     let status = response.status().as_u16();
     // A retry would fail again and hold up all later lines.
     let rejected = if matches!(status, 400 | 413) {
-        tracing::warn!(status, count, "the collector refused log lines");
         count
     } else {
         let body = prism_http::body(prism_http::success(response)?, MAX_RESPONSE)?;
@@ -68,7 +73,7 @@ pub fn export(batches: Vec<LogBatch>) -> io::Result<()> {
     };
     global().add(&catalog::LOG_LINES_REJECTED, [], rejected);
     global().add(&catalog::LOG_LINES_EXPORTED, [], count - rejected);
-    Ok(())
+    Ok(rejected)
 }
 
 fn encode(batch: LogBatch) -> ResourceLogs {

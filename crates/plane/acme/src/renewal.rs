@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use prism_control::{AcmeHost, LeaderWatch, ValidityPeriod};
+use prism_types::ConditionKind;
 use tokio::task::JoinSet;
 
 use crate::AcmeSettings;
@@ -56,10 +57,14 @@ impl RenewalLoop {
         let client = Arc::clone(&self.client);
         let (control, directory) = (&client.control, client.settings.directory.as_str());
         let mut cleanup = tokio::time::interval(CLEANUP_INTERVAL);
+        let mut runner = control.runner(ConditionKind::ClusterMaintenance.of("acme"));
         loop {
-            let hosts = control.read(|s| control.acme_hosts(s, directory)).await;
-            self.advice.refresh(&client, &hosts);
-            self.start_due(hosts);
+            let round = async {
+                let hosts = control.read(|s| control.acme_hosts(s, directory)).await;
+                self.advice.refresh(&client, &hosts);
+                self.start_due(hosts);
+            };
+            runner.round_infallible(round).await;
             tokio::select! {
                 Some(joined) = self.order_tasks.join_next() => match joined {
                     Ok(outcome) => self.finish(outcome),

@@ -48,7 +48,7 @@ mod worker_listener;
 pub use accept::{PENDING_HANDSHAKES_MAX, serve};
 pub use authority::Authority;
 pub use cluster_listener::{ClusterListener, ListenerDeps, Stream, StreamHandler, unix_now};
-pub use conditions::{report_failed_renewal, report_lifetime};
+pub use conditions::{renewal_runner, report_lifetime};
 pub use connections::Counts;
 pub use dial::{DialedSession, JoiningNode, dial_session, join, probe, query_leader, renew};
 pub use error::MemberError;

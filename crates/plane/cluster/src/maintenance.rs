@@ -2,12 +2,14 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use prism_background::{CallFailure, LoopRunner};
 use prism_control::{Control, LeaderState};
 use prism_pki::{DenyList, Fingerprint};
 use prism_state::{DenyTarget, ServerRecord, State};
 use prism_store::BoxFuture;
+use prism_types::{Backoff, ConditionKind};
 use tokio_util::sync::CancellationToken;
 
 use crate::cluster_listener::unix_now;
@@ -59,6 +61,8 @@ impl ClusterListener {
             } else {
                 prism_spawn::task(self.clone().renewal_loop(dir.clone(), jitter, stop.clone()));
             }
+            let mut runner =
+                LoopRunner::on_node(ConditionKind::NodeMaintenance.of("cluster trust"));
             loop {
                 let leader = match leader_watch.observe() {
                     LeaderState::Local(control) => Some(control),
@@ -74,7 +78,8 @@ impl ClusterListener {
                         tokio::time::sleep(POLL_INTERVAL * 2).await;
                     }
                 };
-                let is_changing = self.apply_cluster_state(leader.as_ref(), &dir).await;
+                let round = self.apply_cluster_state(leader.as_ref(), &dir);
+                let is_changing = runner.round_infallible(round).await == Some(true);
                 tokio::select! {
                     () = stop.cancelled() => return,
                     () = leader_watch.changed() => {}
@@ -88,23 +93,20 @@ impl ClusterListener {
     /// Renews this server's certificates when due. Polls the wall clock, because timers pause while
     /// the machine is suspended.
     async fn renewal_loop(self: Arc<Self>, dir: PathBuf, jitter: u32, stop: CancellationToken) {
-        let mut failed_at: Option<Instant> = None;
-        while stop
-            .run_until_cancelled(tokio::time::sleep(POLL_INTERVAL))
-            .await
-            .is_some()
-        {
-            self.report_lifetimes(jitter);
-            let own = self.me().lifetime;
-            let mut lifetimes = std::iter::once(own).chain(self.api_cert_lifetime());
-            if lifetimes.any(|life| life.is_renewal_due(jitter, unix_now()))
-                && failed_at.is_none_or(|at| at.elapsed() > RENEWAL_RETRY_DELAY)
-                && let Err(why) = self.renew_own(&dir)
-            {
-                crate::report_failed_renewal(&why);
-                tracing::error!(%why, "cannot renew this server's certificate; will retry");
-                failed_at = Some(Instant::now());
-            }
+        let retry = Backoff::new(RENEWAL_RETRY_DELAY, RENEWAL_RETRY_DELAY);
+        let mut runner = crate::renewal_runner()
+            .every(POLL_INTERVAL)
+            .with_backoff(retry);
+        while stop.run_until_cancelled(runner.pause()).await.is_some() {
+            runner.round_blocking(|| {
+                self.report_lifetimes();
+                let mut lifetimes =
+                    std::iter::once(self.me().lifetime).chain(self.api_cert_lifetime());
+                if lifetimes.any(|life| life.is_renewal_due(jitter, unix_now())) {
+                    self.renew_own(&dir).map_err(CallFailure::later)?;
+                }
+                Ok(())
+            });
         }
     }
 

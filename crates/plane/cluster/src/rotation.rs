@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use prism_background::node_conditions;
 use prism_control::{Control, LeaderState};
 use prism_pki::{Key, Pin, Role, Root, certificate_pins};
 use prism_state::{ClusterCommand, Command, RotationRecord};
-use prism_telemetry::node_conditions;
 use prism_types::{ConditionKind, NodeId, Reason, Rejection, TimeMs};
 use serde::{Deserialize, Serialize};
 
@@ -179,7 +179,6 @@ impl ClusterListener {
             && let Err(why) = self.advance_vault_rotation(&rotation, dir).await
         {
             problem = Some(key().warning(&why));
-            tracing::warn!(%why, "root CA rotation step failed; will retry");
         }
         // Take a few steps at most. The next poll continues.
         for _ in 0..4 {
@@ -204,7 +203,6 @@ impl ClusterListener {
                 Ok(()) => tracing::info!(step = ?next, "root CA rotation step completed"),
                 Err(why) => {
                     node_conditions().raise(key().warning(&why));
-                    tracing::warn!(%why, step = ?next, "root CA rotation step failed; will retry");
                     return true;
                 }
             }

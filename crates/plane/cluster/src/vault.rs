@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use prism_background::CallFailure;
 use prism_control::Control;
 use prism_pki::{
     CertMismatch, CertSubject, ClusterId, ExpectedCert, IdentityError, IssuedCert, Key, NotTrusted,
@@ -343,9 +344,9 @@ impl ClusterListener {
         jitter: u32,
         stop: CancellationToken,
     ) {
-        let mut failed = false;
+        let (mut runner, mut failed) = (crate::renewal_runner(), false);
         loop {
-            self.report_lifetimes(jitter);
+            self.report_lifetimes();
             let (life, now) = (self.me().lifetime, unix_now());
             let left = renew_at(life, jitter).saturating_sub(now);
             let wait = match u64::try_from(left) {
@@ -359,15 +360,17 @@ impl ClusterListener {
                 () = stop.cancelled() => return,
                 () = tokio::time::sleep(Duration::from_secs(wait)) => {}
             }
-            if unix_now() < renew_at(self.me().lifetime, jitter) {
-                continue;
-            }
-            let renewed = self.renew_own_with_vault(&dir).await;
-            failed = renewed.is_err() || unix_now() >= renew_at(self.me().lifetime, jitter);
-            if let Err(why) = renewed {
-                crate::report_failed_renewal(&why);
-                tracing::error!(%why, "cannot renew this server's certificate; will retry");
-            }
+            let is_due = || unix_now() >= renew_at(self.me().lifetime, jitter);
+            let was_due = is_due();
+            let round = async {
+                if was_due {
+                    self.renew_own_with_vault(&dir)
+                        .await
+                        .map_err(CallFailure::later)?;
+                }
+                Ok(())
+            };
+            failed = runner.round(round).await.is_none() || was_due && is_due();
         }
     }
 

@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use prism_background::{CallFailure, CallOutcome};
 use prism_controllers::{ScaleHistory, ScaleMetrics, autoscale};
 use prism_protocol::{InstanceUsage, rpc};
 use prism_state::State;
-use prism_types::{InstanceId, NodeId, WorkloadId};
+use prism_types::{ConditionKind, InstanceId, NodeId, WorkloadId};
 use tokio::sync::Mutex;
 
 use crate::Control;
@@ -31,35 +32,48 @@ pub(crate) async fn run(control: Control) {
 async fn measure(control: &Control, histories: &ScaleHistories) {
     let mut meters: BTreeMap<WorkloadId, CpuMeter> = BTreeMap::new();
     let mut remaining: Vec<WorkloadId> = Vec::new();
+    let mut runner = control
+        .runner(ConditionKind::ClusterMaintenance.of("autoscaler"))
+        .every(INTERVAL);
     loop {
-        tokio::time::sleep(INTERVAL).await;
-        if remaining.is_empty() {
-            remaining = control.read(scaled_workloads).await;
-            meters.retain(|id, _| remaining.binary_search(id).is_ok());
-            histories
-                .lock()
-                .await
-                .retain(|id, _| remaining.binary_search(id).is_ok());
-        }
-        let batch = remaining.split_off(remaining.len().saturating_sub(BATCH));
-        let samples = control.read(|s| choose_samples(s, &batch)).await;
-        let usage = read_usage(control, &samples).await;
-        for (id, sample) in samples {
-            let cpu = meters.entry(id).or_default().update(&sample, &usage);
-            scale(control, histories, id, cpu).await;
-        }
+        runner.pause().await;
+        let round = async {
+            if remaining.is_empty() {
+                remaining = control.read(scaled_workloads).await;
+                meters.retain(|id, _| remaining.binary_search(id).is_ok());
+                histories
+                    .lock()
+                    .await
+                    .retain(|id, _| remaining.binary_search(id).is_ok());
+            }
+            let batch = remaining.split_off(remaining.len().saturating_sub(BATCH));
+            let samples = control.read(|s| choose_samples(s, &batch)).await;
+            let usage = read_usage(control, &samples).await;
+            let mut outcome = Ok(());
+            for (id, sample) in samples {
+                let cpu = meters.entry(id).or_default().update(&sample, &usage);
+                outcome = outcome.and(scale(control, histories, id, cpu).await);
+            }
+            outcome
+        };
+        runner.round(round).await;
     }
 }
 
 /// Runs beside [`measure`], so that a held request never waits for a slow node's CPU readings.
 async fn wake(control: &Control, histories: &ScaleHistories) {
     let signals = control.service_signals();
+    let mut runner = control.runner(ConditionKind::ClusterMaintenance.of("wake-up"));
     loop {
         signals.wake.notified().await;
         let due = std::mem::take(&mut control.services().to_wake);
-        for id in due {
-            scale(control, histories, id, None).await;
-        }
+        let round = async {
+            for id in due {
+                // No later round may come to clear a condition, and `measure` repeats the decision.
+                let _repeated = scale(control, histories, id, None).await;
+            }
+        };
+        runner.round_infallible(round).await;
     }
 }
 
@@ -68,7 +82,7 @@ async fn scale(
     histories: &ScaleHistories,
     id: WorkloadId,
     cpu_percent: Option<f64>,
-) {
+) -> CallOutcome {
     // Held until the commit, so that the next decision sees this one.
     let mut histories = histories.lock().await;
     let history = histories.entry(id).or_default();
@@ -81,11 +95,13 @@ async fn scale(
         };
         autoscale(state, id, metrics, history, control.now())
     };
-    if let Some(command) = control.read(decide).await
-        && let Err(error) = control.propose(command, None).await
-    {
-        tracing::warn!(workload = %id, %error, "could not autoscale a workload");
+    if let Some(command) = control.read(decide).await {
+        let result = control.propose(command, None).await;
+        result.map_err(|error| {
+            CallFailure::from(error).context(format!("cannot scale workload {id}"))
+        })?;
     }
+    Ok(())
 }
 
 /// In id order.

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use prism_agents::BlobKind;
+use prism_background::CallFailure;
 use prism_blobs::{
     BlobAnswer, BlobCall, BlobCluster, BlobError, BlobRequest, LiveRoots, ReplicatedBlobs, Root,
     ServerSet,
@@ -191,6 +192,9 @@ impl Control {
 pub(crate) async fn maintain(control: Control) {
     let (blobs, cluster) = (control.blobs(), LeaderCluster(control.clone()));
     let (mut known, mut next_pass) = (ServerSet::default(), Instant::now() + MIN_PAUSE);
+    let mut runner = control
+        .runner(ConditionKind::AgentStorage.of("maintenance"))
+        .late_after(crate::conditions::TRANSFER_TIME);
     loop {
         // A server can return with another disk between two checks.
         let connected = control.shared.server_connected.notified();
@@ -201,23 +205,26 @@ pub(crate) async fn maintain(control: Control) {
             continue;
         }
         let servers = cluster.servers().await;
-        let (started, mut result) = (Instant::now(), Ok(()));
-        let is_pass_due = started >= next_pass;
-        if is_pass_due {
-            result = blobs.collect().await;
-            let pause = started.elapsed() * PAUSE_FACTOR;
-            next_pass = Instant::now() + pause.clamp(MIN_PAUSE, MAX_PAUSE);
-        }
-        if servers != known && servers.connected.len() > 1 {
-            result = result.and(blobs.repair(None).await);
-        }
+        let started = Instant::now();
+        let (is_pass_due, is_repair_due) = (
+            started >= next_pass,
+            servers != known && servers.connected.len() > 1,
+        );
         known = servers;
-        if is_pass_due || result.is_err() {
-            let key = ConditionKind::AgentStorage.of("maintenance");
-            control.conditions().report(key, &result);
-        }
-        if let Err(error) = result {
-            tracing::warn!(%error, "could not finish the maintenance of agent data; retrying later");
+        let round = async {
+            let mut result = Ok(());
+            if is_pass_due {
+                result = blobs.collect().await;
+                let pause = started.elapsed() * PAUSE_FACTOR;
+                next_pass = Instant::now() + pause.clamp(MIN_PAUSE, MAX_PAUSE);
+            }
+            if is_repair_due {
+                result = result.and(blobs.repair(None).await);
+            }
+            result.map_err(CallFailure::later)
+        };
+        if is_pass_due || is_repair_due {
+            runner.round(round).await;
         }
     }
 }

@@ -3,20 +3,27 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use prism_background::{ConditionSet, LoopRunner};
 use prism_protocol::rpc;
 use prism_state::State;
-use prism_telemetry::ConditionSet;
 use prism_types::{Condition, ConditionKey, Name, NodeId};
 
 use crate::Control;
 
 const NODE_TIMEOUT: Duration = Duration::from_secs(3);
 const NODE_CONDITIONS_MAX: usize = 32;
+/// How long a round that copies data between nodes may take.
+pub(crate) const TRANSFER_TIME: Duration = Duration::from_secs(3 * 3_600);
 
 impl Control {
     /// Where loops on the leader report their problems. The set ends with the leader's term.
     pub fn conditions(&self) -> &ConditionSet {
         &self.shared.conditions
+    }
+
+    /// The runner for a loop on the leader.
+    pub fn runner(&self, key: ConditionKey) -> LoopRunner<'_> {
+        LoopRunner::new(self.conditions(), key)
     }
 
     /// All current problems, including those that are too recent to be raised.
@@ -64,17 +71,5 @@ impl Control {
         };
         found.extend(self.read(kept).await);
         found
-    }
-}
-
-/// Clears a condition of the leader when the loop that reports it is cancelled.
-pub(crate) struct ConditionGuard<'a> {
-    pub(crate) set: &'a ConditionSet,
-    pub(crate) key: ConditionKey,
-}
-
-impl Drop for ConditionGuard<'_> {
-    fn drop(&mut self) {
-        self.set.clear(&self.key);
     }
 }

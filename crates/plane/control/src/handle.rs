@@ -76,7 +76,7 @@ pub(crate) struct ControlShared {
     pub(crate) clock: Clock,
     pub(crate) counters: Counters,
     pub(crate) traces: TraceTable,
-    pub(crate) conditions: prism_telemetry::ConditionSet,
+    pub(crate) conditions: prism_background::ConditionSet,
 }
 
 #[derive(Debug, Default)]

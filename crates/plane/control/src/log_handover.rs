@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use prism_background::{CallFailure, CallOutcome};
 use prism_logs::{call_node, copy_logs};
 use prism_protocol::{NodeError, rpc};
 use prism_state::State;
-use prism_types::{AgentId, Name, NodeId, Reason, TimeMs, WorkloadId};
+use prism_types::{AgentId, ConditionKind, Name, NodeId, Reason, TimeMs, WorkloadId};
 
 use crate::{Control, LeaderWatch};
 
@@ -111,35 +112,42 @@ fn drained(state: &State) -> BTreeSet<(NodeId, TimeMs)> {
 
 async fn copy_after_drains(control: Control) {
     let (mut copied, mut commits) = (BTreeSet::<(NodeId, TimeMs)>::new(), control.changed());
+    let mut runner = control
+        .runner(ConditionKind::ClusterMaintenance.of("log handover"))
+        .late_after(crate::conditions::TRANSFER_TIME);
     loop {
         commits.mark_unchanged();
-        let nodes = control.read(drained).await;
-        copied.retain(|drain| nodes.contains(drain));
-        let mut has_failed = false;
-        for drain in nodes {
-            if control.node(drain.0).is_none() {
-                copied.remove(&drain);
-            } else if !copied.contains(&drain) {
-                match control.hand_over_logs(drain.0).await {
-                    Ok(true) => _ = copied.insert(drain),
-                    Ok(false) => has_failed = true,
-                    Err(error) => {
-                        tracing::warn!(node = %drain.0, error = %error.message, "could not copy a drained node's logs; trying again later");
-                        has_failed = true;
-                    }
-                }
-            }
-        }
-        tokio::time::sleep(if has_failed {
-            RETRY_DELAY
-        } else {
-            CHECK_INTERVAL
-        })
-        .await;
-        if !has_failed && commits.changed().await.is_err() {
+        let is_done = runner.round(copy_drained(&control, &mut copied)).await == Some(true);
+        tokio::time::sleep(if is_done { CHECK_INTERVAL } else { RETRY_DELAY }).await;
+        if is_done && commits.changed().await.is_err() {
             return;
         }
     }
+}
+
+/// Returns whether the logs of every drained node have been copied.
+async fn copy_drained(
+    control: &Control,
+    copied: &mut BTreeSet<(NodeId, TimeMs)>,
+) -> CallOutcome<bool> {
+    let nodes = control.read(drained).await;
+    copied.retain(|drain| nodes.contains(drain));
+    let mut outcome = Ok(true);
+    for drain in nodes {
+        if control.node(drain.0).is_none() {
+            copied.remove(&drain);
+        } else if !copied.contains(&drain) {
+            match control.hand_over_logs(drain.0).await {
+                Ok(true) => _ = copied.insert(drain),
+                Ok(false) => outcome = outcome.and(Ok(false)),
+                Err(error) => {
+                    let step = format!("cannot copy the logs of drained node {}", drain.0);
+                    outcome = Err(CallFailure::from(error).context(step));
+                }
+            }
+        }
+    }
+    outcome
 }
 
 /// Creates the leader service that copies logs after each drain, because a drained node may be

@@ -4,10 +4,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use prism_background::CallOutcome;
 use prism_protocol::rpc;
 use prism_state::{LedgerCommand, State};
 use prism_types::metering::{MeterReading, MeteredRun};
-use prism_types::{InstanceId, InstanceState, NodeId, Reason};
+use prism_types::{ConditionKind, InstanceId, InstanceState, NodeId, Reason};
 
 use crate::Control;
 use crate::autoscaler::sample_usage;
@@ -22,28 +23,33 @@ const MAX_ROWS: usize = 50_000;
 
 /// Runs for as long as the leader does.
 pub(crate) async fn run(control: Control) {
+    let mut runner = control
+        .runner(ConditionKind::ClusterMaintenance.of("usage"))
+        .every(INTERVAL);
     loop {
-        tokio::time::sleep(INTERVAL).await;
+        runner.pause().await;
         if !control.read(State::records_usage).await {
             continue;
         }
-        let nodes: Vec<NodeId> = control.sessions().keys().copied().collect();
-        for batch in nodes.chunks(BATCH_NODES) {
-            collect(&control, batch).await;
-            tokio::time::sleep(BATCH_PAUSE).await;
-        }
-        commit(&control, LedgerCommand::Compact { max_rows: MAX_ROWS }).await;
+        let round = async {
+            let nodes: Vec<NodeId> = control.sessions().keys().copied().collect();
+            let mut outcome = Ok(());
+            for batch in nodes.chunks(BATCH_NODES) {
+                outcome = outcome.and(collect(&control, batch).await);
+                tokio::time::sleep(BATCH_PAUSE).await;
+            }
+            outcome.and(commit(&control, LedgerCommand::Compact { max_rows: MAX_ROWS }).await)
+        };
+        runner.round(round).await;
     }
 }
 
-async fn commit(control: &Control, command: LedgerCommand) -> bool {
-    let result = control.propose(command.into(), None).await;
-    result
-        .inspect_err(|error| tracing::debug!(%error, "cannot update the usage ledger"))
-        .is_ok()
+async fn commit(control: &Control, command: LedgerCommand) -> CallOutcome {
+    control.propose(command.into(), None).await?;
+    Ok(())
 }
 
-async fn collect(control: &Control, nodes: &[NodeId]) {
+async fn collect(control: &Control, nodes: &[NodeId]) -> CallOutcome {
     let calls = Vec::from_iter(nodes.iter().map(|node| (*node, rpc::ReadMeters {})));
     let (mut reports, mut receipts) = (Vec::new(), Vec::new());
     let mut older = Vec::new();
@@ -61,9 +67,9 @@ async fn collect(control: &Control, nodes: &[NodeId]) {
     if !older.is_empty() {
         reports.extend(sample_older_nodes(control, &older).await);
     }
-    if commit(control, LedgerCommand::Record(reports)).await {
-        control.call_nodes(receipts, CALL_WAIT).await;
-    }
+    commit(control, LedgerCommand::Record(reports)).await?;
+    control.call_nodes(receipts, CALL_WAIT).await;
+    Ok(())
 }
 
 fn running_on(state: &State, nodes: &[NodeId]) -> Vec<SampledRun> {

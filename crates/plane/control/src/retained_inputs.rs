@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use prism_background::CallFailure;
 use prism_protocol::{DataCall, NodeRpc, RetainedInputs};
 use prism_spec::ImageRef;
 use prism_state::State;
-use prism_types::{ConditionKind, Name, NodeId};
+use prism_types::{Backoff, ConditionKind, Name, NodeId};
 
 use crate::Control;
 
@@ -15,7 +16,7 @@ use crate::Control;
 const UPDATE_PAUSE: Duration = Duration::from_secs(1);
 /// A repeated call pins trees that the node has fetched since, and removes expired images.
 const REPEAT: Duration = Duration::from_secs(600);
-const FIRST_RETRY: Duration = Duration::from_secs(2);
+const BACKOFF: Backoff = Backoff::new(Duration::from_secs(2), REPEAT);
 
 pub(crate) fn collect(state: &State) -> RetainedInputs {
     let mut inputs = RetainedInputs::default();
@@ -43,17 +44,23 @@ pub(crate) fn collect(state: &State) -> RetainedInputs {
 /// Computes the set once for all sessions. Runs for as long as the leader does.
 pub(crate) async fn publish(control: Control) {
     let shared = &control.shared;
+    let mut runner = control
+        .runner(ConditionKind::ClusterMaintenance.of("retained files"))
+        .every(UPDATE_PAUSE);
     loop {
-        let inputs = control.read(collect).await;
-        let is_new = shared.retained.borrow().as_deref() != Some(&inputs);
-        if is_new {
-            // Nodes may delete whatever is missing from the set of a deposed leader.
-            match control.confirm().await {
-                Ok(()) => _ = shared.retained.send_replace(Some(Arc::new(inputs))),
-                Err(_) => shared.revisions_changed.notify_one(),
+        let round = async {
+            let inputs = control.read(collect).await;
+            let is_new = shared.retained.borrow().as_deref() != Some(&inputs);
+            if is_new {
+                // Nodes may delete whatever is missing from the set of a deposed leader.
+                match control.confirm().await {
+                    Ok(()) => _ = shared.retained.send_replace(Some(Arc::new(inputs))),
+                    Err(_) => shared.revisions_changed.notify_one(),
+                }
             }
-        }
-        tokio::time::sleep(UPDATE_PAUSE).await;
+        };
+        runner.round_infallible(round).await;
+        runner.pause().await;
         shared.revisions_changed.notified().await;
     }
 }
@@ -72,42 +79,35 @@ impl Control {
         let name = self
             .read(|s| s.node(node).map(|it| it.record().name.to_string()))
             .await;
-        let condition = crate::conditions::ConditionGuard {
-            set: self.conditions(),
-            key: ConditionKind::FileReplication.of(&name.unwrap_or_else(|| node.to_string())),
-        };
+        let key = ConditionKind::FileReplication.of(&name.unwrap_or_else(|| node.to_string()));
+        let mut runner = self
+            .runner(key)
+            .every(REPEAT)
+            .with_backoff(BACKOFF)
+            .late_after(crate::conditions::TRANSFER_TIME);
         let mut updates = self.shared.retained.subscribe();
-        let (mut copied, mut retry) = (BTreeSet::new(), FIRST_RETRY);
+        let mut copied = BTreeSet::new();
         loop {
             let inputs = updates.borrow_and_update().clone();
-            let mut is_complete = true;
-            if let Some(inputs) = inputs {
+            let round = async {
+                let Some(inputs) = inputs else { return Ok(()) };
+                let mut result = Ok(());
                 if is_local || self.read(|s| s.server(node).is_some()).await {
-                    let result = copy_trees(node, &*service, &inputs, &mut copied).await;
-                    condition.set.report(condition.key.clone(), &result);
-                    is_complete = result.is_ok();
+                    result = copy_trees(&*service, &inputs, &mut copied).await;
                 }
                 // Copying can take minutes, in which revisions may have been added.
                 let latest = updates.borrow().clone().unwrap_or(inputs);
-                if let Err(error) = service.call(DataCall::Retain((*latest).clone())).await {
-                    tracing::debug!(%node, %error, "could not update a node's retained images and files");
-                    is_complete = false;
-                }
-            }
-            let pause = if is_complete { REPEAT } else { retry };
-            retry = if is_complete {
-                FIRST_RETRY
-            } else {
-                REPEAT.min(retry * 2)
+                let retained = service.call(DataCall::Retain((*latest).clone())).await;
+                result.and(retained).map(drop).map_err(CallFailure::later)
             };
-            let _elapsed = tokio::time::timeout(pause, updates.changed()).await;
+            runner.round(round).await;
+            let _elapsed = tokio::time::timeout(runner.delay(), updates.changed()).await;
         }
     }
 }
 
 /// Has a server fetch every tree, so that losing another loses none. Returns the last error.
 async fn copy_trees(
-    node: NodeId,
     server: &dyn NodeRpc,
     inputs: &RetainedInputs,
     copied: &mut BTreeSet<(Name, String)>,
@@ -118,10 +118,7 @@ async fn copy_trees(
         let call = DataCall::Hold(namespace.clone(), vec![digest.clone()], None);
         match server.call(call).await {
             Ok(_) => _ = copied.insert((namespace, digest)),
-            Err(error) => {
-                tracing::warn!(%node, %digest, %error, "a server could not copy a workload's files; retrying");
-                result = Err(error);
-            }
+            Err(error) => result = Err(error),
         }
     }
     result

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use prism_state::{Command, DataFormat, State, TemplateCommand, TemplateRecord};
-use prism_types::{Reason, Rejection};
+use prism_types::{ConditionKind, Reason, Rejection};
 
 use crate::Control;
 
@@ -78,13 +78,13 @@ impl Control {
 
 /// Runs for as long as the leader does.
 pub(crate) async fn run(control: Control) {
+    let mut runner = control
+        .runner(ConditionKind::ClusterMaintenance.of("template encryption"))
+        .every(CHECK_INTERVAL);
     loop {
-        tokio::time::sleep(CHECK_INTERVAL).await;
-        if let Err(error) = control.seal_old_templates().await {
-            tracing::warn!(
-                why = error.message,
-                "could not encrypt a template; retrying"
-            );
-        }
+        runner.pause().await;
+        runner
+            .round(async { Ok(control.seal_old_templates().await?) })
+            .await;
     }
 }

@@ -6,13 +6,12 @@ use std::time::Duration;
 
 use prism_protocol::DataCall;
 use prism_state::{Command, State, VolumeCommand, WorkloadCommand, WorkloadRecord};
-use prism_types::{NodeId, Reason, WorkloadId};
+use prism_types::{Backoff, Condition, ConditionKind, NodeId, Reason, WorkloadId};
 use tokio::time::Instant;
 
 use crate::Control;
 
-const FIRST_PAUSE: Duration = Duration::from_millis(20);
-const MAX_PAUSE: Duration = Duration::from_secs(10);
+const BACKOFF: Backoff = Backoff::from_millis(20, 10_000);
 const REMOVAL_WAIT: Duration = Duration::from_secs(30);
 /// A shorter failure is not reported, because a node may be reconnecting.
 const REPORT_AFTER: Duration = Duration::from_secs(5);
@@ -20,29 +19,46 @@ const NAMED_VOLUMES_MAX: usize = 3;
 
 /// Runs for as long as the leader does.
 pub(crate) async fn run(control: Control) {
-    let mut pause = FIRST_PAUSE;
+    let mut runner = control.runner(ConditionKind::ClusterMaintenance.of("volume removal"));
+    let mut pause = BACKOFF.first;
     let mut failing_since: BTreeMap<WorkloadId, Instant> = BTreeMap::new();
     loop {
         let due = control.read(due_workloads).await;
-        let earlier = std::mem::take(&mut failing_since);
-        for &id in &due {
-            let Some(message) = remove(&control, id).await else {
-                continue;
-            };
-            let since = earlier.get(&id).copied().unwrap_or_else(Instant::now);
-            failing_since.insert(id, since);
-            if since.elapsed() >= REPORT_AFTER {
-                tracing::warn!(workload = %id, error = %message, "retrying a volume removal");
-                let command =
-                    Command::Workload(WorkloadCommand::RecordRemovalError { id, message });
-                let _repeated_next_round = control.propose(command, None).await;
-            }
-        }
+        runner
+            .round_checking(remove_all(&control, &due, &mut failing_since))
+            .await;
         tokio::select! {
-            () = control.shared.volumes_released.notified() => pause = FIRST_PAUSE,
-            () = tokio::time::sleep(pause), if !due.is_empty() => pause = MAX_PAUSE.min(pause * 2),
+            () = control.shared.volumes_released.notified() => pause = BACKOFF.first,
+            () = tokio::time::sleep(pause), if !due.is_empty() => pause = BACKOFF.after(pause),
         }
     }
+}
+
+/// Returns the failures that have lasted, and stores each in its workload.
+async fn remove_all(
+    control: &Control,
+    due: &[WorkloadId],
+    failing_since: &mut BTreeMap<WorkloadId, Instant>,
+) -> Vec<Condition> {
+    let (earlier, mut problems) = (std::mem::take(failing_since), Vec::new());
+    for &id in due {
+        let Some(message) = remove(control, id).await else {
+            continue;
+        };
+        let since = earlier.get(&id).copied().unwrap_or_else(Instant::now);
+        failing_since.insert(id, since);
+        if since.elapsed() >= REPORT_AFTER {
+            let problem = |state: &State| {
+                let workload = state.workload(id)?;
+                let key = ConditionKind::VolumeRemoval.of(workload.name.as_str());
+                Some(key.in_namespace(&workload.namespace).warning(&message))
+            };
+            problems.extend(control.read(problem).await);
+            let command = Command::Workload(WorkloadCommand::RecordRemovalError { id, message });
+            let _repeated_next_round = control.propose(command, None).await;
+        }
+    }
+    problems
 }
 
 fn due_workloads(state: &State) -> Vec<WorkloadId> {

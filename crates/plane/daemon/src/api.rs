@@ -9,6 +9,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
 
 use parking_lot::RwLock;
+use prism_background::{CallFailure, LoopRunner, node_conditions};
 use prism_cluster::{ClusterListener, ListenerDeps};
 use prism_control::LeaderWatch;
 use prism_gateway::{Authority, TlsProvider};
@@ -16,7 +17,6 @@ use prism_pki::{
     NotTrusted, Pin, TrustStore, accept_api_files, certificate_pins, parse_pem_certificates,
 };
 use prism_store::BoxFuture;
-use prism_telemetry::node_conditions;
 use prism_types::{ConditionKind, Reason, Rejection, TokenId};
 use rustls::ServerConfig;
 use tokio::task::JoinHandle;
@@ -396,11 +396,9 @@ impl CertReloader {
     /// Reloads the files whenever they change, until `stop` is cancelled. Invalid files leave the
     /// current certificate in use.
     async fn reload_loop(self: Arc<Self>, stop: CancellationToken) {
-        loop {
-            tokio::select! {
-                () = stop.cancelled() => return,
-                () = tokio::time::sleep(RELOAD_INTERVAL) => {}
-            }
+        let mut runner =
+            LoopRunner::on_node(ConditionKind::ApiCertificate.of("reload")).every(RELOAD_INTERVAL);
+        while stop.run_until_cancelled(runner.pause()).await.is_some() {
             if let Some(validity) = prism_pki::certificate_validity(&self.leaf.read()) {
                 let key = ConditionKind::ApiCertificate.of("expiry");
                 node_conditions().report_expiry(key, validity, prism_cluster::unix_now());
@@ -410,20 +408,23 @@ impl CertReloader {
             if same {
                 continue;
             }
-            let mut current_leaf = self.leaf.write();
-            let loaded = self.files.load(self.trust.clone(), &current_leaf);
-            node_conditions().report(ConditionKind::ApiCertificate.of("reload"), &loaded);
-            match loaded {
-                Ok((config, leaf, pin)) => {
-                    *current_leaf = leaf;
-                    tracing::info!(%pin, "reloaded the API certificate");
-                    *self.current.write() = (config, stamps, pin);
+            runner.round_blocking(|| {
+                let mut current_leaf = self.leaf.write();
+                match self.files.load(self.trust.clone(), &current_leaf) {
+                    Ok((config, leaf, pin)) => {
+                        *current_leaf = leaf;
+                        tracing::info!(%pin, "reloaded the API certificate");
+                        *self.current.write() = (config, stamps, pin);
+                        Ok(())
+                    }
+                    Err(why) => {
+                        self.current.write().1 = stamps;
+                        Err(CallFailure::Refused(format!(
+                            "{why}; still serving the previous certificate"
+                        )))
+                    }
                 }
-                Err(why) => {
-                    tracing::error!(%why, "cannot use the new API certificate; still serving the previous one");
-                    self.current.write().1 = stamps;
-                }
-            }
+            });
         }
     }
 }

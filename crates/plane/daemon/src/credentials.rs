@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
+use prism_background::LoopRunner;
 use prism_pki::Pin;
+use prism_types::ConditionKind;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -35,12 +37,13 @@ pub(crate) fn follow_pin(
     };
     refresh();
     async move {
-        while stop
-            .run_until_cancelled(tokio::time::sleep(POLL_INTERVAL))
-            .await
-            .is_some()
-        {
-            refresh();
+        let mut runner =
+            LoopRunner::on_node(ConditionKind::NodeMaintenance.of("api pin")).every(POLL_INTERVAL);
+        while stop.run_until_cancelled(runner.pause()).await.is_some() {
+            runner.round_blocking(|| {
+                refresh();
+                Ok(())
+            });
         }
     }
 }

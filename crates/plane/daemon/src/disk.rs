@@ -4,10 +4,11 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use prism_background::LoopRunner;
 use prism_control::LeaderWatch;
 use prism_gateway::{DiskGauge, DiskSpace};
 use prism_state::quorum;
-use prism_types::Bytes;
+use prism_types::{Bytes, ConditionKind};
 use tokio_util::sync::CancellationToken;
 
 use crate::peer_dialer::PeerDialer;
@@ -70,11 +71,9 @@ pub(crate) async fn hand_over_when_full(
     else {
         return;
     };
-    while stop
-        .run_until_cancelled(tokio::time::sleep(POLL_INTERVAL))
-        .await
-        .is_some()
-    {
+    let mut runner = LoopRunner::on_node(ConditionKind::NodeMaintenance.of("leadership transfer"))
+        .every(POLL_INTERVAL);
+    while stop.run_until_cancelled(runner.pause()).await.is_some() {
         if !store.raft_status().borrow().leading
             || matches!(disk_status(&data, &store_backend, ""), DiskSpace::Enough)
         {
@@ -96,7 +95,7 @@ pub(crate) async fn hand_over_when_full(
                 to = next,
                 "this server's data disk is nearly full; transferring leadership"
             );
-            store.hand_over_to(next).await;
+            runner.round_infallible(store.hand_over_to(next)).await;
         }
     }
 }

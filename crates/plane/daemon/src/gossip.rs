@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use parking_lot::{Mutex, MutexGuard};
+use prism_background::{CallFailure, LoopRunner};
 use prism_control::{Control, LeaderState, LeaderWatch};
 use prism_gateway::{GossipHint, GossipStats, HintState, KeyChange, KeyName};
 use prism_gossip::{
@@ -16,7 +17,7 @@ use prism_gossip::{
 use prism_raft::RaftStore;
 use prism_state::{ClusterCommand, Command, GossipRecord, ServerRecord, State};
 use prism_store::BoxFuture;
-use prism_types::{Id, Labels, Name, NodeId, Reason, Rejection};
+use prism_types::{Backoff, ConditionKind, Id, Labels, Name, NodeId, Reason, Rejection};
 use sha2::{Digest, Sha256};
 use tokio_util::sync::CancellationToken;
 
@@ -361,29 +362,26 @@ pub(crate) async fn run(
     stop: CancellationToken,
 ) {
     let (mut memory, mut contacted) = (LeaderMemory::default(), BTreeSet::new());
-    let mut failing = false;
+    let mut runner = LoopRunner::on_node(ConditionKind::NodeMaintenance.of("gossip"))
+        .every(POLL_INTERVAL)
+        .with_backoff(Backoff::new(RETRY_DELAY, RETRY_DELAY));
     loop {
         let leader = match leader_watch.observe() {
             LeaderState::Local(control) => Some(control),
             _ => None,
         };
-        let done = poll_once(
+        let poll = poll_once(
             &gossip_service,
             &store,
             leader.as_ref(),
             &mut memory,
             &mut contacted,
-        )
-        .await;
-        if let Err(why) = &done
-            && !failing
-        {
-            tracing::warn!(%why, "gossip is not running on this server yet; will retry");
-        }
-        failing = done.is_err();
-        let wait = if failing { RETRY_DELAY } else { POLL_INTERVAL };
+        );
+        runner
+            .round(async { poll.await.map_err(CallFailure::later) })
+            .await;
         tokio::select! {
-            () = tokio::time::sleep(wait) => {}
+            () = runner.pause() => {}
             () = leader_watch.changed() => {}
             () = stop.cancelled() => break,
         }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use prism_background::{CallFailure, LoopRunner};
 use prism_control::{Control, ControlError, Leader, LeaderState, LeaderWatch};
 use prism_etcd::{Config, EtcdStore, LeaderRecord};
 use prism_fs::AtomicWrite;
@@ -16,7 +17,7 @@ use prism_pki::ClusterId;
 use prism_runtime::checksummed;
 use prism_state::{ServerRecord, State};
 use prism_store::{Store, StoreError};
-use prism_types::NodeId;
+use prism_types::{ConditionKind, NodeId};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -363,29 +364,34 @@ impl EtcdBackend {
         peer_dialer: PeerDialer,
         stop: CancellationToken,
     ) {
+        let mut runner = LoopRunner::on_node(ConditionKind::NodeMaintenance.of("server list"))
+            .every(POLL_INTERVAL);
         loop {
             let leader_state = leader_watch.observe();
             let poll = async {
                 let LeaderState::Local(control) = &leader_state else {
-                    match prism_control::load_admission(&*self.store).await {
-                        Ok(state) if self.update_servers(&state) => self.resign_as_removed().await,
-                        Ok(_) => {}
-                        Err(why) => {
-                            tracing::debug!(%why, "cannot read the server list from the store")
-                        }
+                    let load = async {
+                        prism_control::load_admission(&*self.store)
+                            .await
+                            .map_err(CallFailure::later)
+                    };
+                    if runner
+                        .round(load)
+                        .await
+                        .is_some_and(|state| self.update_servers(&state))
+                    {
+                        self.resign_as_removed().await;
                     }
-                    return tokio::time::sleep(POLL_INTERVAL).await;
+                    return runner.pause().await;
                 };
                 let mut admission = control.admission_changed();
-                if let Some(listener) = peer_dialer.listener()
-                    && let Err(why) = listener.record_own_address(control).await
-                {
-                    tracing::warn!(%why, "cannot record this server's address yet");
-                }
+                runner
+                    .round(crate::servers::record_address(control, &peer_dialer))
+                    .await;
                 if control.read(|s| self.update_servers(s)).await {
                     self.resign_as_removed().await;
                 }
-                let _ = tokio::time::timeout(POLL_INTERVAL, admission.changed()).await;
+                let _ = tokio::time::timeout(runner.delay(), admission.changed()).await;
             };
             tokio::select! {
                 () = poll => {}

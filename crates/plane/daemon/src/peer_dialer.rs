@@ -5,11 +5,13 @@ use std::io;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use prism_background::ConditionSet;
 use prism_cluster::{ClusterListener, LeaderHint, MemberError, ServerDirectory};
 use prism_gateway::{GatewayDeps, ServerDialer, StreamAcceptor};
 use prism_protocol::{DirectTarget, NodeStream, StreamTicket};
 use prism_raft::{Dial, PeerStream, RaftStatus};
 use prism_store::BoxFuture;
+use prism_types::ConditionKind;
 use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet};
 
@@ -153,11 +155,17 @@ pub(crate) async fn announce_to_leader(
     listener: &Arc<ClusterListener>,
     servers: Vec<String>,
 ) -> Result<Option<String>, String> {
+    // Only logs each change: no leader would accept a report from this server.
+    static UNTRUSTED: ConditionSet = ConditionSet::new();
     let mut queries = query_all(listener, servers);
     let mut timeout = None;
     while let Ok(Some(Ok((server, response)))) =
         tokio::time::timeout(timeout.unwrap_or(Duration::MAX), queries.join_next()).await
     {
+        let key = ConditionKind::RootCertificate.of(&server);
+        if response.is_ok() {
+            UNTRUSTED.clear(&key);
+        }
         match response.map(|response| response.leads) {
             Ok(LeaderHint::Me) => return Ok(Some(server)),
             Ok(LeaderHint::Other(leader)) => {
@@ -177,7 +185,7 @@ pub(crate) async fn announce_to_leader(
                 ));
             }
             Err(why @ MemberError::NotTrusted { .. }) => {
-                tracing::warn!(%why, "cannot ask an untrusted server for the leader; if the root CA was rotated while this server was offline, run prismctl peer rm on another server and rejoin with an empty data directory")
+                UNTRUSTED.raise(key.warning(format!("cannot ask an untrusted server for the leader: {why}; if the root CA was rotated while this server was offline, run prismctl peer rm on another server and rejoin with an empty data directory")));
             }
             Err(why) => {
                 tracing::debug!(%server, %why, "cannot get the leader's address from a server")

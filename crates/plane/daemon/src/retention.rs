@@ -2,9 +2,10 @@
 
 use std::time::{Duration, Instant};
 
+use prism_background::{CallFailure, LoopRunner};
 use prism_control::{LeaderWatch, RetentionSweeper};
 use prism_state::Retention;
-use prism_types::Bytes;
+use prism_types::{Bytes, ConditionKind};
 use tokio_util::sync::CancellationToken;
 
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
@@ -20,22 +21,23 @@ pub(crate) fn memory() -> Bytes {
 pub(crate) async fn enforce(policy: Retention, leader: LeaderWatch, stop: CancellationToken) {
     let mut sweeper = RetentionSweeper::new(policy, memory());
     let (mut needs_trim, mut last_trim) = (false, Instant::now());
+    let mut runner =
+        LoopRunner::on_node(ConditionKind::NodeMaintenance.of("retention")).every(SWEEP_INTERVAL);
     let sweep_loop = async {
         loop {
-            if let Some(control) = leader.local() {
-                match sweeper.sweep(&control).await {
-                    Ok(has_removed) => needs_trim |= has_removed,
-                    Err(error) => {
-                        tracing::debug!(why = %error, "cannot delete data past its retention limit; will retry")
-                    }
+            let round = async {
+                match leader.local() {
+                    Some(control) => sweeper.sweep(&control).await.map_err(CallFailure::later),
+                    None => Ok(false),
                 }
-            }
+            };
+            needs_trim |= runner.round(round).await == Some(true);
             // A follower also frees memory when the leader removes data.
             if (needs_trim || leader.local().is_none()) && last_trim.elapsed() >= TRIM_INTERVAL {
                 (needs_trim, last_trim) = (false, Instant::now());
                 prism_spawn::blocking(prism_sys::memory::trim_heap);
             }
-            tokio::time::sleep(SWEEP_INTERVAL).await;
+            runner.pause().await;
         }
     };
     stop.run_until_cancelled(sweep_loop).await;

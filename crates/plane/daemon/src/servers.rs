@@ -1,14 +1,15 @@
 //! Reconciles the Raft configuration with the member list on the leader, one step at a time: adds learners,
 //! promotes them once caught up, removes servers and updates addresses.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use prism_background::{CallFailure, CallOutcome};
 use prism_control::{Control, LeaderState, LeaderWatch};
 use prism_raft::{RaftStore, Server};
-use prism_state::ServerRecord;
 use prism_state::quorum::{QuorumChange, Replica, next_step};
+use prism_state::{ReplicaProgress, ReplicaTracker, ServerRecord};
+use prism_types::{ConditionKind, Millis};
 use tokio_util::sync::CancellationToken;
 
 use crate::lan;
@@ -21,9 +22,6 @@ const LAG_ENTRIES_MAX: u64 = 64;
 
 /// A server must have responded within this time to become a voter.
 const CONTACT_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// How long a newly joined server has to become reachable.
-const STARTUP_GRACE: Duration = Duration::from_secs(5);
 
 /// The servers in the Raft configuration, as the leader sees them.
 pub(crate) fn replicas(store: &RaftStore) -> Vec<Replica> {
@@ -66,19 +64,19 @@ async fn keeps_up(store: &RaftStore, number: u64) -> bool {
     tokio::time::timeout(CONTACT_TIMEOUT, reached).await.is_ok()
 }
 
-async fn reconcile_step(store: &RaftStore, control: &Control, me: u64) {
+async fn reconcile_step(store: &RaftStore, control: &Control, me: u64) -> CallOutcome {
     let wanted: Vec<ServerRecord> = control.read(|s| s.servers().cloned().collect()).await;
     if wanted.is_empty() {
         // A cluster without member records has no other servers.
-        return;
+        return Ok(());
     }
     let Some(step) = next_step(&wanted, &replicas(store), me) else {
-        return;
+        return Ok(());
     };
     if let QuorumChange::Promote(number) = step
         && !keeps_up(store, number).await
     {
-        return;
+        return Ok(());
     }
     let done = match &step {
         QuorumChange::Readdress(number, address) => store.readdress(*number, address).await,
@@ -86,29 +84,70 @@ async fn reconcile_step(store: &RaftStore, control: &Control, me: u64) {
         QuorumChange::Promote(number) => store.promote(*number).await,
         QuorumChange::Remove(number) => store.remove(*number).await,
     };
-    match done {
-        Ok(()) => tracing::info!(?step, "server membership changed"),
-        Err(why) => tracing::warn!(?step, %why, "cannot change server membership; will retry"),
+    done.map_err(|why| CallFailure::later(why).context(format!("cannot apply {step:?}")))?;
+    tracing::info!(?step, "server membership changed");
+    Ok(())
+}
+
+/// Stores this server's address in the state, if it has changed.
+pub(crate) async fn record_address(control: &Control, peer_dialer: &PeerDialer) -> CallOutcome {
+    if let Some(listener) = peer_dialer.listener() {
+        let recorded = listener.record_own_address(control).await;
+        recorded.map_err(|why| {
+            CallFailure::later(why).context("cannot record this server's address")
+        })?;
+    }
+    Ok(())
+}
+
+async fn reconcile(store: &RaftStore, control: &Control, peer_dialer: &PeerDialer, me: u64) {
+    let mut runner = control
+        .runner(ConditionKind::ServerReplication.of(""))
+        .every(POLL_INTERVAL);
+    loop {
+        let mut admission = control.admission_changed();
+        let round = async {
+            let recorded = record_address(control, peer_dialer).await;
+            recorded.and(reconcile_step(store, control, me).await)
+        };
+        runner.round(round).await;
+        // Wake immediately when a member joins, and periodically for servers that are catching up.
+        let _ = tokio::time::timeout(runner.delay(), admission.changed()).await;
     }
 }
 
-/// Warns once about each new server that is still unreachable after its startup time. `unreachable`
-/// holds when each was first noticed, or `None` after the warning.
-fn warn_unreachable(store: &RaftStore, unreachable: &mut BTreeMap<u64, Option<Instant>>) {
-    let mut new = replicas(store);
-    new.retain(|server| !server.voter && !server.is_reachable);
-    unreachable.retain(|number, _| new.iter().any(|server| server.number == *number));
-    for server in new {
-        let since = unreachable
-            .entry(server.number)
-            .or_insert(Some(Instant::now()));
-        if since
-            .take_if(|since| since.elapsed() > STARTUP_GRACE)
-            .is_some()
-        {
-            tracing::warn!(address = %server.address, "a new server is unreachable and cannot vote; check that it is running, that no firewall blocks it and that its address is correct (--advertise)");
-        }
+/// Reports the servers that do not advance. A membership change can wait for one, so this is a separate loop.
+async fn watch_progress(store: &RaftStore, control: &Control) {
+    let mut runner = control
+        .runner(ConditionKind::ClusterMaintenance.of("server progress"))
+        .every(POLL_INTERVAL);
+    let (mut tracker, started) = (ReplicaTracker::default(), Instant::now());
+    loop {
+        runner.pause().await;
+        let (replicas, elapsed) = (
+            replica_progress(store),
+            Millis(started.elapsed().as_millis() as u64),
+        );
+        runner
+            .round_checking(control.read(|state| tracker.check(state, &replicas, elapsed)))
+            .await;
     }
+}
+
+fn replica_progress(store: &RaftStore) -> Vec<ReplicaProgress> {
+    let progress = store.progress();
+    let with_progress = |replica: Replica| {
+        let known = progress.iter().find(|it| it.number == replica.number);
+        ReplicaProgress {
+            number: replica.number,
+            voter: replica.voter,
+            is_reachable: replica.is_reachable,
+            is_behind: known.is_some_and(|it| it.behind != Some(0)),
+            stored: known.map_or(0, |it| it.matched_index),
+            error: store.peer_error(&replica.address),
+        }
+    };
+    replicas(store).into_iter().map(with_progress).collect()
 }
 
 /// The known addresses of the other servers.
@@ -136,22 +175,15 @@ pub(crate) async fn reconcile_loop(
     me: u64,
     stop: CancellationToken,
 ) {
-    let mut unreachable = BTreeMap::new();
     loop {
         let leader_state = leader_watch.observe();
         let poll = async {
             match &leader_state {
                 LeaderState::Local(control) => {
-                    let mut admission = control.admission_changed();
-                    if let Some(listener) = peer_dialer.listener()
-                        && let Err(why) = listener.record_own_address(control).await
-                    {
-                        tracing::warn!(%why, "cannot record this server's address yet");
-                    }
-                    reconcile_step(&store, control, me).await;
-                    warn_unreachable(&store, &mut unreachable);
-                    // Wake immediately when a member joins, and periodically for servers that are catching up.
-                    let _ = tokio::time::timeout(POLL_INTERVAL, admission.changed()).await;
+                    tokio::join!(
+                        reconcile(&store, control, &peer_dialer, me),
+                        watch_progress(&store, control)
+                    );
                 }
                 LeaderState::Unknown | LeaderState::Remote(_) => std::future::pending().await,
             }

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use prism_background::CallFailure;
 use prism_cluster::{DialedSession, Membership, probe, unix_now};
 use prism_pki::{ClusterId, Pin, Role, renewal_retry_secs};
 use prism_protocol::NodeRpc;
@@ -459,27 +460,30 @@ async fn renewal_loop(dialer: Arc<Dialer>, stop: CancellationToken) {
     // Zero is an acceptable fallback.
     let _ = rustix::rand::getrandom(&mut jitter, rustix::rand::GetRandomFlags::empty());
     let jitter = u32::from_le_bytes(jitter);
-    let poll = async || {
-        tokio::time::sleep(RENEWAL_POLL_INTERVAL).await;
-        dialer.retry_save().await;
-        let life = dialer.cert_lifetime().await;
-        prism_cluster::report_lifetime(life, jitter);
-        if !life.is_renewal_due(jitter, unix_now()) {
-            return;
-        }
-        if let Err(why) = dialer.renew().await {
-            prism_cluster::report_failed_renewal(&why);
-            tracing::warn!(%why, "cannot renew this node's certificate; will retry");
-        }
-        // Back off: a certificate that lasts only minutes may be due again immediately.
-        let life = dialer.cert_lifetime().await;
-        if life.is_renewal_due(jitter, unix_now()) {
-            tokio::time::sleep(jittered(Duration::from_secs(renewal_retry_secs(
-                life,
-                unix_now(),
-            ))))
-            .await;
+    let mut runner = prism_cluster::renewal_runner().every(RENEWAL_POLL_INTERVAL);
+    let renew = async {
+        loop {
+            runner.pause().await;
+            let round = async {
+                dialer.retry_save().await;
+                let life = dialer.cert_lifetime().await;
+                prism_cluster::report_lifetime(life);
+                let is_due = life.is_renewal_due(jitter, unix_now());
+                if is_due {
+                    dialer.renew().await.map_err(CallFailure::later)?;
+                }
+                Ok(is_due)
+            };
+            if runner.round(round).await == Some(false) {
+                continue;
+            }
+            // Back off: a certificate that lasts only minutes may be due again immediately.
+            let life = dialer.cert_lifetime().await;
+            if life.is_renewal_due(jitter, unix_now()) {
+                let retry = Duration::from_secs(renewal_retry_secs(life, unix_now()));
+                tokio::time::sleep(jittered(retry)).await;
+            }
         }
     };
-    while stop.run_until_cancelled(poll()).await.is_some() {}
+    let _stopped: Option<()> = stop.run_until_cancelled(renew).await;
 }

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use prism_state::{
     ClusterRecord, CopyKey, CopyRecord, CopyStep, FederationCommand, Reachability, State,
 };
-use prism_types::Name;
+use prism_types::{ConditionKind, Name};
 use tokio::task::JoinSet;
 
 use crate::{Federation, LinkError};
@@ -71,11 +71,15 @@ impl Federation {
     /// Runs until the future is dropped, which also aborts its calls.
     pub async fn run(self: Arc<Self>) {
         let (mut calls, mut changed) = (Calls::default(), self.control.changed());
+        let mut runner = self
+            .control
+            .runner(ConditionKind::ClusterMaintenance.of("federation"))
+            .every(PASS_MIN);
         loop {
             calls.collect();
             changed.mark_unchanged();
-            let has_steps = self.pass(&mut calls).await;
-            tokio::time::sleep(PASS_MIN).await;
+            let has_steps = runner.round_infallible(self.pass(&mut calls)).await == Some(true);
+            runner.pause().await;
             if !has_steps
                 && calls.tasks.is_empty()
                 && let Ok(Err(_)) = tokio::time::timeout(PASS_MAX, changed.changed()).await

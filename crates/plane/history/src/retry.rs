@@ -1,12 +1,12 @@
 //! Keeps the export running while this server leads, and reports outages.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
+use prism_background::CallFailure;
 use prism_control::{Control, LeaderWatch};
 use prism_store::BoxFuture;
 use prism_telemetry::{catalog, global};
-use prism_types::ConditionKind;
+use prism_types::{Backoff, ConditionKind};
 use tokio::time::{sleep, timeout};
 
 use crate::database::Database;
@@ -18,12 +18,7 @@ use crate::{HistorySettings, migrations};
 const BATCH_DELAY: Duration = Duration::from_millis(250);
 /// An idle cluster writes this often, so that an outage is noticed.
 const HEARTBEAT: Duration = Duration::from_secs(30);
-const MAX_RETRY_DELAY: Duration = Duration::from_secs(10);
-
-struct Outage {
-    cause: String,
-    retry_delay: Duration,
-}
+const BACKOFF: Backoff = Backoff::from_millis(250, 10_000);
 
 /// Exports the history whenever this server is the leader. Runs until it is dropped.
 pub fn run(mut leaders: LeaderWatch, settings: HistorySettings) -> BoxFuture<'static, ()> {
@@ -40,30 +35,47 @@ pub fn run(mut leaders: LeaderWatch, settings: HistorySettings) -> BoxFuture<'st
 }
 
 async fn export_with_retries(control: &Control, settings: &HistorySettings) {
-    let mut outage: Option<Outage> = None;
+    let mut runner = control
+        .runner(ConditionKind::HistoryExport.of(""))
+        .with_backoff(BACKOFF);
+    let mut connected = None;
     loop {
-        let Err(error) = Box::pin(export(control, settings, &mut outage)).await;
-        global().set(&catalog::HISTORY_UP, [], 0.0);
-        global().add(&catalog::HISTORY_FAILURES, [], 1);
-        let cause = error.to_string();
-        let key = ConditionKind::HistoryExport.of("");
-        control.conditions().raise(key.warning(&cause));
-        if outage.as_ref().is_none_or(|outage| outage.cause != cause) {
-            tracing::warn!(%error, "cannot write the history to --history-url; will retry and catch up");
+        let previous = connected.take();
+        let round = async {
+            step(control, settings, previous).await.map_err(|error| {
+                CallFailure::later(error)
+                    .context("cannot write to --history-url, and will catch up later")
+            })
+        };
+        let Some((exporter, has_caught_up)) = runner.round(round).await else {
+            global().set(&catalog::HISTORY_UP, [], 0.0);
+            global().add(&catalog::HISTORY_FAILURES, [], 1);
+            runner.pause().await;
+            continue;
+        };
+        global().set(&catalog::HISTORY_UP, [], 1.0);
+        if has_caught_up {
+            let _idle = timeout(HEARTBEAT, wait_for_event(control, exporter.next_event)).await;
         }
-        let retry_delay = outage.map_or(BATCH_DELAY, |outage| {
-            MAX_RETRY_DELAY.min(outage.retry_delay * 2)
-        });
-        outage = Some(Outage { cause, retry_delay });
-        sleep(retry_delay).await;
+        connected = Some(exporter);
     }
 }
 
-async fn export(
+/// Exports one batch, connecting first if necessary. Also returns whether the export has caught up.
+async fn step(
     control: &Control,
     settings: &HistorySettings,
-    outage: &mut Option<Outage>,
-) -> Result<Infallible> {
+    connected: Option<Exporter>,
+) -> Result<(Exporter, bool)> {
+    let mut exporter = match connected {
+        Some(exporter) => exporter,
+        None => connect(control, settings).await?,
+    };
+    let has_caught_up = exporter.step().await?;
+    Ok((exporter, has_caught_up))
+}
+
+async fn connect(control: &Control, settings: &HistorySettings) -> Result<Exporter> {
     let cluster = loop {
         match control.read(|state| state.cluster()).await {
             Some(cluster) => break cluster,
@@ -72,19 +84,7 @@ async fn export(
     };
     let database = Database::connect(settings.clone()).await?;
     migrations::apply(&database).await?;
-    let mut exporter = Exporter::resume(control.clone(), database, cluster).await?;
-    loop {
-        let has_caught_up = exporter.step().await?;
-        global().set(&catalog::HISTORY_UP, [], 1.0);
-        if outage.take().is_some() {
-            let key = ConditionKind::HistoryExport.of("");
-            control.conditions().clear(&key);
-            tracing::info!("writing the history again");
-        }
-        if has_caught_up {
-            let _idle = timeout(HEARTBEAT, wait_for_event(control, exporter.next_event)).await;
-        }
-    }
+    Exporter::resume(control.clone(), database, cluster).await
 }
 
 async fn wait_for_event(control: &Control, next_event: u64) {

@@ -7,7 +7,7 @@ use prism_control::{Control, LeaderWatch};
 use prism_controllers::ProviderSchedule;
 use prism_state::Visibility;
 use prism_store::BoxFuture;
-use prism_types::Noun;
+use prism_types::{ConditionKind, Noun};
 use tokio::task::JoinSet;
 
 use crate::PoolSettings;
@@ -15,6 +15,7 @@ use crate::calls::ProviderCaller;
 
 /// Limits the wake-ups of a cluster that commits thousands of unrelated changes per second.
 const COALESCE: Duration = Duration::from_millis(20);
+const RESTART_PAUSE: Duration = Duration::from_secs(10);
 
 /// Calls providers whenever this server is the leader. Runs until it is dropped.
 pub fn run(mut leaders: LeaderWatch, settings: PoolSettings) -> BoxFuture<'static, ()> {
@@ -39,8 +40,14 @@ async fn serve(caller: &ProviderCaller) {
     let mut schedule = ProviderSchedule::default();
     let mut running = JoinSet::new();
     let mut feed_position = 0;
+    let mut runner = control
+        .runner(ConditionKind::ClusterMaintenance.of("pools"))
+        .every(RESTART_PAUSE);
     loop {
-        let due = control.read(|s| schedule.due(s, control.now())).await;
+        let round = control.read(|s| schedule.due(s, control.now()));
+        let Some(due) = runner.round_infallible(round).await else {
+            return runner.pause().await;
+        };
         for call in due.calls {
             let caller = caller.clone();
             running.spawn(async move {
@@ -56,7 +63,7 @@ async fn serve(caller: &ProviderCaller) {
                 Err(error) => {
                     // The schedule would wait for that call for ever.
                     tracing::error!(%error, "a provider call crashed; restarting the pool service");
-                    return tokio::time::sleep(Duration::from_secs(10)).await;
+                    return runner.pause().await;
                 }
             },
             () = pool_change(control, &mut feed_position) => {}

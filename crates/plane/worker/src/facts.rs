@@ -324,7 +324,7 @@ impl Meter {
             memory_total: memory.map(|m| m.1),
             disk_used: disk.map(|d| d.0),
             disk_total: disk.map(|d| d.1),
-            has_conditions: !prism_telemetry::node_conditions().is_empty(),
+            has_conditions: !prism_background::node_conditions().is_empty(),
             pressure: self.probe_read_only()
                 || exceeds(memory, self.pressure_memory)
                 || exceeds(

@@ -4,9 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
+use prism_background::{CallFailure, LoopRunner};
 use prism_content::{Bucket, Registries};
 use prism_network::EgressProxy;
-use prism_types::{BucketState, Bytes, Labels, MilliGpu, Name, NodeOffers, VolumeAccess, offer};
+use prism_types::{
+    BucketState, Bytes, ConditionKind, Labels, MilliGpu, Name, NodeOffers, VolumeAccess, offer,
+};
 
 use crate::session::WorkerShared;
 use crate::staging::volume_inventory;
@@ -160,6 +163,7 @@ pub(crate) fn gpu_piece(shared: &WorkerShared) -> Option<MilliGpu> {
 /// Announces the volumes that starts create, at a limited rate: each greeting lists all volumes.
 /// Also announces volumes that vanish or come back.
 pub(crate) async fn announce_volumes(shared: std::sync::Arc<WorkerShared>) {
+    let mut runner = LoopRunner::on_node(ConditionKind::NodeMaintenance.of("volume inventory"));
     loop {
         let created = shared.volume_created.notified();
         if tokio::time::timeout(VOLUME_CHECK_INTERVAL, created)
@@ -168,7 +172,8 @@ pub(crate) async fn announce_volumes(shared: std::sync::Arc<WorkerShared>) {
         {
             let shared = shared.clone();
             let check = prism_spawn::blocking(move || volume_inventory::has_changed(&shared));
-            if !check.await.unwrap_or(false) {
+            let round = async { check.await.map_err(CallFailure::later) };
+            if runner.round(round).await != Some(true) {
                 continue;
             }
         }

@@ -8,6 +8,7 @@ use serde_json::Value;
 const PORTABLE: &[&str] = &[
     "prism",
     "prism-api",
+    "prism-background",
     "prism-backup",
     "prism-charts",
     "prism-checkout",

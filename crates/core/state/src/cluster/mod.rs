@@ -9,6 +9,7 @@ pub(crate) mod conditions;
 pub(crate) mod decide;
 pub(crate) mod fit;
 pub(crate) mod guest_fit;
+pub(crate) mod health;
 pub(crate) mod history;
 pub(crate) mod index;
 pub(crate) mod key;

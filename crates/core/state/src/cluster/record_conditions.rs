@@ -9,7 +9,7 @@ use crate::{MachinePhase, PoolRecord, State};
 const POOL_RETRY_WINDOW: Millis = Millis(15 * 60_000);
 
 impl State {
-    /// The current problems of pools, secrets, webhooks, stacks, backups and volume removals.
+    /// The current problems of pools, secrets, webhooks, stacks, backups and volumes.
     pub fn derive_conditions(&self, now: TimeMs) -> Vec<Condition> {
         use ConditionKind::{AppDeploy, StackDeploy, VaultSecret, VolumeRemoval, Webhook};
         let mut found = Vec::from_iter(
@@ -48,6 +48,7 @@ impl State {
                 error,
             );
         }
+        found.extend(self.unavailable_volumes());
         found.extend(self.backup_conditions(now));
         found
     }

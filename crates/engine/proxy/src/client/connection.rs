@@ -4,8 +4,10 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use prism_background::{CallFailure, LoopRunner};
 use prism_fs::Durability;
 use prism_services::ProxyReport;
+use prism_types::{Backoff, ConditionKind};
 use tokio::io::{AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
 use tokio::net::unix::{ReadHalf, WriteHalf};
@@ -15,19 +17,26 @@ use super::SharedClient;
 use crate::protocol::{self, CallReply, ProxyEvent};
 use crate::{ProxyError, blocking, files, process};
 
-const FIRST_RETRY: Duration = Duration::from_millis(10);
-const LAST_RETRY: Duration = Duration::from_secs(5);
+const BACKOFF: Backoff = Backoff::from_millis(10, 5_000);
 const SAVE_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Stays connected while a proxy runs, and starts one while one is needed.
 pub(super) async fn maintain(client: Arc<SharedClient>) {
-    let mut retry = FIRST_RETRY;
-    let mut last_error = None;
+    let mut runner = LoopRunner::on_node(ConditionKind::NodeMaintenance.of("proxy connection"));
+    let mut retry = BACKOFF.first;
     loop {
         let began = Instant::now();
-        match connect(&client).await {
-            Ok(Some(mut socket)) => {
-                last_error = None;
+        let round = async {
+            match connect(&client).await {
+                Err(error) if !matches!(error, ProxyError::NoRouter(_)) => {
+                    client.state().fail_calls(&error);
+                    Err(CallFailure::later(error))
+                }
+                connected => Ok(connected),
+            }
+        };
+        match runner.round(round).await {
+            Some(Ok(Some(mut socket))) => {
                 client.state().replay();
                 let (from, to) = socket.split();
                 let _closed =
@@ -37,28 +46,22 @@ pub(super) async fn maintain(client: Arc<SharedClient>) {
                     .reports
                     .send_if_modified(|report| std::mem::take(report) != ProxyReport::default());
             }
-            Ok(None) => {
+            Some(Ok(None)) => {
                 until_needed(&client).await;
                 continue;
             }
-            Err(error @ ProxyError::NoRouter(_)) => {
+            Some(Err(error)) => {
                 client.state().fail_calls(&error);
                 client.changed.notified().await;
                 continue;
             }
-            Err(error) => {
-                if last_error.as_ref() != Some(&error) {
-                    tracing::warn!("{error}");
-                }
-                client.state().fail_calls(&error);
-                last_error = Some(error);
-            }
+            None => {}
         }
-        if began.elapsed() > LAST_RETRY {
-            retry = FIRST_RETRY;
+        if began.elapsed() > BACKOFF.max {
+            retry = BACKOFF.first;
         }
         sleep(retry).await;
-        retry = LAST_RETRY.min(retry * 2);
+        retry = BACKOFF.after(retry);
     }
 }
 
@@ -160,6 +163,8 @@ async fn read_events(client: &SharedClient, from: ReadHalf<'_>) -> io::Result<()
 /// Saves the table, so that a rebooted node serves before it reaches a leader.
 pub(super) async fn save_tables(client: Arc<SharedClient>) {
     let mut has_dir = false;
+    let mut runner = LoopRunner::on_node(ConditionKind::NodeMaintenance.of("service table"))
+        .every(Duration::from_secs(30));
     loop {
         client.table_changed.notified().await;
         // The delay keeps the sync away from the instance starts that follow an update.
@@ -174,16 +179,17 @@ pub(super) async fn save_tables(client: Arc<SharedClient>) {
             }
             files::save(&dir.join(files::TABLE), &table, Durability::Contents)
         });
-        match saved.await {
-            Ok(()) => has_dir = true,
-            Err(error) => {
-                tracing::warn!(
-                    "cannot save the service table in {}: {error}",
-                    client.dir.display()
-                );
-                sleep(Duration::from_secs(30)).await;
-                client.table_changed.notify_one();
-            }
+        let round = async {
+            saved.await.map_err(|error| {
+                CallFailure::later(error)
+                    .context(format!("cannot save it in {}", client.dir.display()))
+            })
+        };
+        if runner.round(round).await.is_some() {
+            has_dir = true;
+        } else {
+            runner.pause().await;
+            client.table_changed.notify_one();
         }
     }
 }

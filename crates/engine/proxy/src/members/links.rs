@@ -7,8 +7,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
+use prism_background::{CallFailure, LoopRunner};
 use prism_router::Router;
 use prism_router::join::JoinRequest;
+use prism_types::ConditionKind;
 use tokio::net::UnixListener;
 use tokio::sync::Semaphore;
 
@@ -90,8 +92,10 @@ fn join(proxy: &ProxyState, request: JoinRequest) -> io::Result<()> {
 
 /// Also replaces a router that has died.
 pub(super) async fn keep_swept(proxy: &Arc<ProxyState>) {
+    let mut runner = LoopRunner::on_node(ConditionKind::NodeMaintenance.of("unused links"))
+        .every(SWEEP_INTERVAL);
     loop {
-        tokio::time::sleep(SWEEP_INTERVAL).await;
+        runner.pause().await;
         let router = match proxy.members.is_empty() {
             false if proxy.dir.exists() => ensure_router(proxy).await.ok(),
             _ => proxy.upstreams.router(),
@@ -99,9 +103,10 @@ pub(super) async fn keep_swept(proxy: &Arc<ProxyState>) {
         let (proxy, Some(router)) = (proxy.clone(), router) else {
             continue;
         };
-        if let Err(error) = blocking(move || sweep(&proxy, &router)).await {
-            tracing::warn!("cannot remove unused links: {error}");
-        }
+        let swept = blocking(move || sweep(&proxy, &router));
+        runner
+            .round(async { swept.await.map_err(CallFailure::later) })
+            .await;
     }
 }
 

@@ -4,7 +4,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use prism_background::{CallFailure, LoopRunner};
 use prism_fs::Durability;
+use prism_types::ConditionKind;
 use serde::{Deserialize, Serialize};
 
 use super::{MemberRegistry, ensure_router};
@@ -39,6 +41,7 @@ pub(crate) async fn restore(proxy: &Arc<ProxyState>) {
 
 pub(super) async fn keep_saved(proxy: &ProxyState) {
     let boot_id = boot_id();
+    let mut runner = LoopRunner::on_node(ConditionKind::NodeMaintenance.of("saved members"));
     loop {
         proxy.members.unsaved.notified().await;
         tokio::time::sleep(SAVE_DELAY).await;
@@ -48,8 +51,9 @@ pub(super) async fn keep_saved(proxy: &ProxyState) {
             registry: proxy.members.registry().clone(),
         };
         let path = proxy.dir.join(files::MEMBERS);
-        if let Err(error) = blocking(move || files::save(&path, &saved, Durability::None)).await {
-            tracing::warn!("cannot save the members: {error}");
-        }
+        let written = blocking(move || files::save(&path, &saved, Durability::None));
+        runner
+            .round(async { written.await.map_err(CallFailure::later) })
+            .await;
     }
 }

@@ -3,6 +3,7 @@
 
 use std::io;
 use std::sync::OnceLock;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{self, Receiver, SyncSender};
 use std::time::{Duration, Instant};
 
@@ -11,6 +12,7 @@ use opentelemetry_proto::tonic::common::v1::InstrumentationScope;
 use opentelemetry_proto::tonic::common::v1::any_value::Value;
 use opentelemetry_proto::tonic::resource::v1::Resource;
 use opentelemetry_proto::tonic::trace::v1 as otlp;
+use prism_background::{CallFailure, LoopRunner};
 use prism_types::ConditionKind;
 use prost::Message;
 
@@ -25,6 +27,8 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 static QUEUE: OnceLock<SyncSender<ExportItem>> = OnceLock::new();
 static NODE_NAME: OnceLock<String> = OnceLock::new();
+/// Spans that did not fit in the queue since the last batch.
+static OVERFLOWED: AtomicU64 = AtomicU64::new(0);
 
 enum ExportItem {
     Span(Box<otlp::Span>),
@@ -71,12 +75,13 @@ pub(super) fn enqueue(span: Box<otlp::Span>) {
         && queue.try_send(ExportItem::Span(span)).is_err()
     {
         global().add(&catalog::SPANS_DROPPED, [], 1);
+        OVERFLOWED.fetch_add(1, Ordering::Relaxed);
     }
 }
 
 fn export_batches(collector: &Collector, items: &Receiver<ExportItem>) {
     let agent = prism_http::agent(&collector.url, Vec::new());
-    let mut was_failing = false;
+    let mut runner = LoopRunner::on_node(ConditionKind::TraceExport.of(""));
     while let Ok(first) = items.recv() {
         let (spans, _flush) = fill_batch(first, items);
         if spans.is_empty() {
@@ -84,17 +89,13 @@ fn export_batches(collector: &Collector, items: &Receiver<ExportItem>) {
         }
         let count = spans.len() as u64;
         let body = encode(spans);
-        let result = prism_http::retrying(|| collector.post(&agent, &body));
-        match (&result, was_failing) {
-            (Err(error), false) => {
-                tracing::warn!(%error, "dropping spans; check that --otlp-endpoint is an OTLP/HTTP collector, usually on port 4318");
-            }
-            (Ok(_), true) => tracing::info!("exporting spans again"),
-            _ => {}
-        }
-        crate::node_conditions().report(ConditionKind::TraceExport.of(""), &result);
-        was_failing = result.is_err();
-        let dropped = result.unwrap_or(count).min(count);
+        let rejected = runner.round_blocking(|| {
+  prism_http::retrying(|| collector.post(&agent, &body)).map_err(|error| {
+   CallFailure::later(format!("{error}; check that --otlp-endpoint is an OTLP/HTTP collector, usually on port 4318"))
+  })
+ });
+        let dropped = rejected.unwrap_or(count).min(count);
+        runner.dropped(dropped + OVERFLOWED.swap(0, Ordering::Relaxed), "spans");
         global().add(&catalog::SPANS_DROPPED, [], dropped);
         global().add(&catalog::SPANS_EXPORTED, [], count - dropped);
     }

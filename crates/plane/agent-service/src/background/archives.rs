@@ -49,33 +49,38 @@ pub(super) async fn archive_due(service: &AgentService) {
             due(table.turn_archive_candidates(), now),
         )
     };
+    let mut runner = service
+        .control
+        .runner(ConditionKind::AgentStorage.of("archives"))
+        .every(ARCHIVE_INTERVAL);
     loop {
-        let (journals, turns) = service.control.read(batches).await;
-        let (mut results, more) = join(
-            join_all(journals.into_iter().map(|id| archive(service, id))),
-            join_all(
-                turns
-                    .into_iter()
-                    .map(|id| turn_archives::archive(service, id)),
-            ),
-        )
-        .await;
-        results.extend(more);
-        let key = ConditionKind::AgentStorage.of("archives");
-        if results.iter().any(Result::is_ok) {
-            service.control.conditions().clear(&key);
-            continue;
+        let round = async {
+            let (journals, turns) = service.control.read(batches).await;
+            let (mut results, more) = join(
+                join_all(journals.into_iter().map(|id| archive(service, id))),
+                join_all(
+                    turns
+                        .into_iter()
+                        .map(|id| turn_archives::archive(service, id)),
+                ),
+            )
+            .await;
+            results.extend(more);
+            let has_progress = results.iter().any(Result::is_ok);
+            match results.into_iter().next() {
+                // These mean that the agent woke up or was deleted.
+                Some(Err(error))
+                    if !has_progress
+                        && !matches!(error.reason, Reason::Conflict | Reason::NotFound) =>
+                {
+                    Err(error.into())
+                }
+                _ => Ok(has_progress),
+            }
+        };
+        if runner.round(round).await != Some(true) {
+            runner.pause().await;
         }
-        // These mean that the agent woke up or was deleted.
-        if let Some(Err(error)) = results.first()
-            && !matches!(error.reason, Reason::Conflict | Reason::NotFound)
-        {
-            tracing::warn!(%error, "could not archive the journals of idle agents; retrying");
-            service.control.conditions().raise(key.warning(error));
-        } else {
-            service.control.conditions().clear(&key);
-        }
-        tokio::time::sleep(ARCHIVE_INTERVAL).await;
     }
 }
 

@@ -10,19 +10,15 @@ use crate::AgentService;
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 pub(super) async fn report(service: &AgentService) {
-    let mut raised: Vec<Condition> = Vec::new();
+    let mut runner = service
+        .control
+        .runner(ConditionKind::ClusterMaintenance.of("agent capacity"))
+        .every(CHECK_INTERVAL);
     loop {
-        let current = service.control.read(conditions).await;
-        for old in raised {
-            if current.iter().all(|new| new.key != old.key) {
-                service.control.conditions().clear(&old.key);
-            }
-        }
-        for condition in &current {
-            service.control.conditions().raise(condition.clone());
-        }
-        raised = current;
-        tokio::time::sleep(CHECK_INTERVAL).await;
+        runner
+            .round_checking(service.control.read(conditions))
+            .await;
+        runner.pause().await;
     }
 }
 

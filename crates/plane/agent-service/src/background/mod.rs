@@ -7,16 +7,14 @@ mod jobs;
 mod turn_archives;
 
 use std::collections::BTreeSet;
-use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::FutureExt;
 use prism_control::AgentSignal;
 use prism_state::State;
+use prism_types::ConditionKind;
 use tokio::task::JoinSet;
 
-use crate::service::internal;
 use crate::{AgentService, Result};
 
 const RETRY_DELAY: Duration = Duration::from_secs(2);
@@ -52,7 +50,7 @@ async fn supervise<K, F>(
     list: fn(&State) -> Vec<K>,
     work: fn(Arc<AgentService>, K) -> F,
 ) where
-    K: Copy + Ord + std::fmt::Debug + Send + 'static,
+    K: Copy + Ord + std::fmt::Debug + Send + Sync + 'static,
     F: Future<Output = Result<()>> + Send + 'static,
 {
     let waiter = service.control.await_change(signal.id());
@@ -62,14 +60,7 @@ async fn supervise<K, F>(
         let change = waiter.change();
         for item in service.control.read(list).await {
             if active.insert(item) {
-                let work = AssertUnwindSafe(work(service.clone(), item)).catch_unwind();
-                tasks.spawn(async move {
-                    if let Err(error) = work.await.unwrap_or_else(|_| Err(internal("the task panicked"))) {
-                        tracing::warn!(?item, %error, "background work for an agent failed; retrying");
-                        tokio::time::sleep(RETRY_DELAY).await;
-                    }
-                    item
-                });
+                tasks.spawn(work_until_done(service.clone(), item, list, work));
             }
         }
         let mut ended = tokio::select! {
@@ -81,4 +72,35 @@ async fn supervise<K, F>(
             ended = tasks.try_join_next();
         }
     }
+}
+
+/// Repeats the work on an item until it succeeds or is no longer listed.
+async fn work_until_done<K, F>(
+    service: Arc<AgentService>,
+    item: K,
+    list: fn(&State) -> Vec<K>,
+    work: fn(Arc<AgentService>, K) -> F,
+) -> K
+where
+    K: Copy + Ord + std::fmt::Debug,
+    F: Future<Output = Result<()>>,
+{
+    let key = ConditionKind::ClusterMaintenance.of(&format!("agent work {item:?}"));
+    // Following a job takes as long as the job.
+    let mut runner = service
+        .control
+        .runner(key)
+        .every(RETRY_DELAY)
+        .late_after(Duration::MAX);
+    while runner
+        .round(async { Ok(work(service.clone(), item).await?) })
+        .await
+        .is_none()
+    {
+        runner.pause().await;
+        if !service.control.read(list).await.contains(&item) {
+            break;
+        }
+    }
+    item
 }

@@ -11,7 +11,7 @@ use std::sync::MutexGuard;
 use std::time::Duration;
 
 use prism_state::{AccessChange, Change, JobChange, JobRecord, ResultRecord, State, Visibility};
-use prism_types::{JobId, Millis, Name, TaskState, TimeMs};
+use prism_types::{ConditionKind, JobId, Millis, Name, TaskState, TimeMs};
 
 use crate::Control;
 pub use histogram::DurationHistogram;
@@ -118,8 +118,11 @@ fn count_results(activity: &mut TaskActivity, results: &[ResultRecord]) {
 
 /// Samples the levels at the start of each interval, until the leader stops.
 pub(crate) async fn run(control: Control) {
+    let mut runner = control.runner(ConditionKind::ClusterMaintenance.of("activity"));
     loop {
-        control.read(|state| control.record_sample(state)).await;
+        runner
+            .round_infallible(control.read(|state| control.record_sample(state)))
+            .await;
         let pause = SAMPLE_INTERVAL.0 - control.steady().0 % SAMPLE_INTERVAL.0;
         tokio::time::sleep(Duration::from_millis(pause)).await;
     }

@@ -41,14 +41,14 @@ pub(crate) async fn maintain(control: Control) {
         expired: BTreeMap::new(),
         last_round: Instant::now(),
     };
+    let mut runner = control
+        .runner(ConditionKind::ImageReplication.of(""))
+        .late_after(crate::conditions::TRANSFER_TIME);
     loop {
         let _elapsed = timeout(INTERVAL, control.shared.images.changed.notified()).await;
         sleep(PAUSE).await;
         if maintenance.is_due().await {
-            let result = maintenance.round().await;
-            control
-                .conditions()
-                .report(ConditionKind::ImageReplication.of(""), &result);
+            runner.round(async { Ok(maintenance.round().await?) }).await;
         }
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use prism_services::{RouteCertificate, TableChange};
 use prism_spec::{RouteSpec, RouteTls};
 use prism_state::{SecretRecord, State};
-use prism_types::{Name, Reason, Rejection};
+use prism_types::{ConditionKind, Name, Reason, Rejection};
 
 use super::validation::{CertificateId, certificate_id, validate};
 use super::{CertificateSource, IssuedCertificate, ValidityPeriod};
@@ -57,12 +57,16 @@ impl LoadRequest {
 /// Runs for as long as the leader does.
 pub(crate) async fn run(control: Control) {
     let signals = control.service_signals();
+    let mut runner = control.runner(ConditionKind::ClusterMaintenance.of("route certificates"));
     loop {
         let due = control.read(|s| due_hosts(&control, s)).await;
         let may_retry = !due.is_empty();
-        for request in due {
-            reload(&control, request).await;
-        }
+        let round = async {
+            for request in due {
+                reload(&control, request).await;
+            }
+        };
+        runner.round_infallible(round).await;
         tokio::select! {
             () = signals.certificates.notified() => {}
             () = tokio::time::sleep(RETRY_PAUSE), if may_retry => {}

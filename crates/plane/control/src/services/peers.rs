@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use prism_services::{PeerEntry, TableChange};
 use prism_state::{DenyTarget, State};
-use prism_types::NodeId;
+use prism_types::{ConditionKind, NodeId};
 
 use super::ServicePublisher;
 use crate::Control;
@@ -73,15 +73,21 @@ impl ServicePublisher {
 /// Runs for as long as the leader does.
 pub(crate) async fn announce_addresses(control: Control) {
     let signals = control.service_signals();
+    let mut runner = control
+        .runner(ConditionKind::ClusterMaintenance.of("peer addresses"))
+        .every(ANNOUNCE_PAUSE);
     loop {
         signals.addresses.notified().await;
-        control.change_services(|publisher| {
-            for node in std::mem::take(&mut publisher.moved_peers) {
-                if let Some(peer) = publisher.table.peer(node).cloned() {
-                    publisher.broadcast(TableChange::Peer(peer));
+        let round = async {
+            control.change_services(|publisher| {
+                for node in std::mem::take(&mut publisher.moved_peers) {
+                    if let Some(peer) = publisher.table.peer(node).cloned() {
+                        publisher.broadcast(TableChange::Peer(peer));
+                    }
                 }
-            }
-        });
-        tokio::time::sleep(ANNOUNCE_PAUSE).await;
+            });
+        };
+        runner.round_infallible(round).await;
+        runner.pause().await;
     }
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 use prism_protocol::rpc;
 use prism_state::State;
 use prism_types::workload_metrics::{MetricSample, MetricSeries, TrafficStats};
-use prism_types::{InstanceId, InstanceState, NodeId, TimeMs, WorkloadId};
+use prism_types::{ConditionKind, InstanceId, InstanceState, NodeId, TimeMs, WorkloadId};
 
 use crate::Control;
 use crate::autoscaler::sample_usage;
@@ -30,19 +30,23 @@ type NewSamples = BTreeMap<WorkloadId, MetricSeries>;
 /// Runs for as long as the leader does.
 pub(crate) async fn run(control: Control) {
     let (mut meters, mut copies) = (BTreeMap::new(), ServerCopies::default());
+    let mut runner = control.runner(ConditionKind::ClusterMaintenance.of("workload metrics"));
     loop {
         let pause = INTERVAL_MS - control.now().0 % INTERVAL_MS + OFFSET_MS;
         tokio::time::sleep(Duration::from_millis(pause)).await;
-        let runs = control.read(current_runs).await;
-        let mut samples = measure_usage(&control, &runs, &mut meters).await;
-        let servers = control.metrics_servers().await;
-        // The proxies keep their counts until a server can save them.
-        if !runs.is_empty() && !servers.is_empty() {
-            add_traffic(&control, &runs, &mut samples).await;
-        }
-        copies
-            .save(&control, servers, runs.into_keys().collect(), samples)
-            .await;
+        let round = async {
+            let runs = control.read(current_runs).await;
+            let mut samples = measure_usage(&control, &runs, &mut meters).await;
+            let servers = control.metrics_servers().await;
+            // The proxies keep their counts until a server can save them.
+            if !runs.is_empty() && !servers.is_empty() {
+                add_traffic(&control, &runs, &mut samples).await;
+            }
+            copies
+                .save(&control, servers, runs.into_keys().collect(), samples)
+                .await;
+        };
+        runner.round_infallible(round).await;
     }
 }
 

@@ -5,6 +5,8 @@ use std::io;
 use std::str::FromStr;
 use std::time::Duration;
 
+use prism_background::{CallFailure, LoopRunner};
+use prism_types::ConditionKind;
 use serde::Deserialize;
 use url::Url;
 
@@ -38,22 +40,22 @@ struct InstanceAction {
 impl SpotNoticeUrl {
     /// Waits for a notice and describes it.
     pub(super) async fn notice(&self) -> String {
-        let mut has_warned = false;
+        let mut runner = LoopRunner::on_node(ConditionKind::NodeMaintenance.of("spot notices"))
+            .every(POLL_INTERVAL);
         loop {
             let service = self.clone();
-            let polled = prism_spawn::blocking(move || service.poll()).await;
-            match polled.unwrap_or_else(|e| Err(io::Error::other(e))) {
-                Ok(Some(InstanceAction { action, time })) => {
-                    return format!("spot notice: {action} at {time}");
-                }
-                Ok(None) => has_warned = false,
-                Err(error) if !has_warned => {
-                    has_warned = true;
-                    tracing::warn!(url = %self.0, %error, "cannot check for spot notices; will retry");
-                }
-                Err(_) => {}
+            let round = async {
+                let polled = prism_spawn::blocking(move || service.poll()).await;
+                polled
+                    .unwrap_or_else(|e| Err(io::Error::other(e)))
+                    .map_err(|error| {
+                        CallFailure::later(error).context(format!("cannot check {}", self.0))
+                    })
+            };
+            if let Some(Some(InstanceAction { action, time })) = runner.round(round).await {
+                return format!("spot notice: {action} at {time}");
             }
-            tokio::time::sleep(POLL_INTERVAL).await;
+            runner.pause().await;
         }
     }
 

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use prism_background::{CallFailure, CallOutcome, LoopRunner};
 use prism_cluster::grpc::{GrpcIdentity, request_identity};
 use prism_cluster::{ClusterListener, MemberError, unix_now};
 use prism_gateway::TlsProvider;
 use prism_pki::{TrustStore, renewal_retry_secs};
-use prism_telemetry::node_conditions;
 use prism_types::ConditionKind;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -77,12 +77,15 @@ impl GrpcCertificate {
         });
         // Unknown roots make the saved certificate due, since the node's addresses may have changed.
         let mut issued_under = None;
-        let mut wait = certificate.renew_if_due(&mut issued_under).await;
+        let mut runner = LoopRunner::on_node(ConditionKind::ApiCertificate.of("grpc"));
+        let mut wait = runner
+            .round(certificate.renew_if_due(&mut issued_under))
+            .await;
         let own = certificate.clone();
         let renew = stop.clone().run_until_cancelled_owned(async move {
             loop {
-                tokio::time::sleep(wait).await;
-                wait = own.renew_if_due(&mut issued_under).await;
+                tokio::time::sleep(wait.unwrap_or_else(|| own.retry_delay())).await;
+                wait = runner.round(own.renew_if_due(&mut issued_under)).await;
             }
         });
         let task = prism_spawn::task(async move {
@@ -110,34 +113,33 @@ impl GrpcCertificate {
     }
 
     /// Renews at half the lifetime and when the roots change. Returns the time until the next check.
-    async fn renew_if_due(&self, issued_under: &mut Option<Roots>) -> Duration {
+    async fn renew_if_due(&self, issued_under: &mut Option<Roots>) -> CallOutcome<Duration> {
         let lifetime = || self.current()?.lifetime();
         let is_due = || lifetime().is_none_or(|life| life.is_renewal_due(u32::MAX / 2, unix_now()));
         let roots = self.source.roots();
         if roots.is_none() || (roots == *issued_under && !is_due()) {
-            return POLL_INTERVAL;
+            return Ok(POLL_INTERVAL);
         }
-        let Some(issued) = self.source.issue().await.transpose() else {
-            return POLL_INTERVAL;
+        let Some(identity) = self.source.issue().await.map_err(CallFailure::later)? else {
+            return Ok(POLL_INTERVAL);
         };
-        node_conditions().report(ConditionKind::ApiCertificate.of("grpc"), &issued);
-        match issued {
-            Ok(identity) => {
-                if let Err(why) = identity.save(&self.data) {
-                    tracing::warn!(%why, "cannot save the gRPC certificate; using it until the next start");
-                }
-                *self.current.lock() = Some(identity);
-                *issued_under = roots;
-                // A certificate that lasts only minutes may be due again immediately.
-                if !is_due() {
-                    return POLL_INTERVAL;
-                }
-            }
-            Err(why) => {
-                tracing::warn!(%why, "cannot get a certificate for the gRPC service; will retry")
-            }
+        if let Err(why) = identity.save(&self.data) {
+            tracing::warn!(%why, "cannot save the gRPC certificate; using it until the next start");
         }
-        let retry = |life| renewal_retry_secs(life, unix_now());
-        Duration::from_secs(lifetime().map_or(RETRY_SECS, retry))
+        *self.current.lock() = Some(identity);
+        *issued_under = roots;
+        // A certificate that lasts only minutes may be due again immediately.
+        Ok(if is_due() {
+            self.retry_delay()
+        } else {
+            POLL_INTERVAL
+        })
+    }
+
+    fn retry_delay(&self) -> Duration {
+        let lifetime = self.current().and_then(|it| it.lifetime());
+        Duration::from_secs(
+            lifetime.map_or(RETRY_SECS, |life| renewal_retry_secs(life, unix_now())),
+        )
     }
 }

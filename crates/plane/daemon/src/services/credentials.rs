@@ -3,9 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use prism_background::LoopRunner;
 use prism_cluster::{ClusterListener, Membership};
 use prism_pki::{DenyList, chain_to_pem};
 use prism_proxy::{ProxyClient, TunnelCredentials};
+use prism_types::ConditionKind;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
@@ -34,12 +36,14 @@ impl CredentialSource {
         };
         send();
         prism_spawn::task(async move {
-            while stop
-                .run_until_cancelled(tokio::time::sleep(POLL_INTERVAL))
-                .await
-                .is_some()
-            {
-                send();
+            let mut runner =
+                LoopRunner::on_node(ConditionKind::NodeMaintenance.of("proxy credentials"))
+                    .every(POLL_INTERVAL);
+            while stop.run_until_cancelled(runner.pause()).await.is_some() {
+                runner.round_blocking(|| {
+                    send();
+                    Ok(())
+                });
             }
         })
     }

@@ -6,48 +6,48 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use prism_api::{ConditionView, Op};
-use prism_state::{Command, ConditionTracker, State};
+use prism_state::{Command, ConditionTracker, InstanceTracker, State};
 use prism_telemetry::{Registry, catalog};
 use prism_types::{ConditionKind, ConditionSeverity, Millis, Name};
 
 use crate::app::App;
 use crate::handler::api_request::ApiRequest;
-use crate::listener::leader_router::{LeaderRouter, RouteTarget};
+use crate::listener::leader_router::LeaderRouter;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 pub(crate) async fn monitor_while_leading(router: Arc<LeaderRouter>) {
-    let mut leader = router.deps.leader_watch.clone();
-    loop {
-        if matches!(leader.observe(), prism_control::LeaderState::Local(_))
-            && let Ok(RouteTarget::Local(app)) = router.target().await
-        {
-            app.stop.run_until_cancelled(monitor(&app)).await;
-        }
-        leader.changed().await;
-    }
+    router.while_leading(|app| Box::pin(monitor(app))).await;
 }
 
 async fn monitor(app: &App) {
     let (mut tracker, started) = (ConditionTracker::default(), Instant::now());
+    let mut instances = InstanceTracker::default();
+    let mut runner = app
+        .control
+        .runner(ConditionKind::ClusterMaintenance.of("conditions"))
+        .every(CHECK_INTERVAL);
     loop {
-        tokio::time::sleep(CHECK_INTERVAL).await;
-        let mut observed = app.control.observe_conditions().await;
-        for name in app.control.read(cluster_names).await {
-            if let Some((_, error)) = app.federation.health(&name).failure {
-                observed.push(ConditionKind::Federation.of(name.as_str()).warning(error));
+        runner.pause().await;
+        let round = async {
+            let mut observed = app.control.observe_conditions().await;
+            for name in app.control.read(cluster_names).await {
+                if let Some((_, error)) = app.federation.health(&name).failure {
+                    observed.push(ConditionKind::Federation.of(name.as_str()).warning(error));
+                }
             }
-        }
-        let elapsed = Millis(started.elapsed().as_millis() as u64);
-        let update = app
-            .control
-            .read(|s| tracker.update(s, &observed, elapsed))
-            .await;
-        if let Some(command) = update
-            && let Err(error) = app.control.propose(Command::Cluster(command), None).await
-        {
-            tracing::warn!(%error, "could not record the cluster's conditions; retrying");
-        }
+            let elapsed = Millis(started.elapsed().as_millis() as u64);
+            observed.extend(app.control.read(|s| instances.check(s, elapsed)).await);
+            let update = app
+                .control
+                .read(|s| tracker.update(s, &observed, elapsed))
+                .await;
+            if let Some(command) = update {
+                app.control.propose(Command::Cluster(command), None).await?;
+            }
+            Ok(())
+        };
+        runner.round(round).await;
     }
 }
 

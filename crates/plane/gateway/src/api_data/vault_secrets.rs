@@ -6,9 +6,10 @@ use axum::body::Body;
 use axum::http::Response;
 use futures::future::join_all;
 use prism_api::VaultSecretBody;
+use prism_background::CallOutcome;
 use prism_spec::limits::SECRET_MAX;
 use prism_state::{AccessCommand, Command, SecretRecord, VaultSource};
-use prism_types::{Reason, Rejection};
+use prism_types::{ConditionKind, Reason, Rejection};
 
 use crate::api_data::secrets;
 use crate::app::App;
@@ -86,8 +87,12 @@ pub(crate) async fn refresh_while_leading(router: Arc<LeaderRouter>) {
 }
 
 async fn refresh_periodically(app: &App) {
+    let mut runner = app
+        .control
+        .runner(ConditionKind::ClusterMaintenance.of("vault secrets"))
+        .every(app.config.secret_refresh);
     loop {
-        tokio::time::sleep(app.config.secret_refresh).await;
+        runner.pause().await;
         let linked: Vec<SecretRecord> = app
             .control
             .read(|s| {
@@ -97,23 +102,29 @@ async fn refresh_periodically(app: &App) {
                     .collect()
             })
             .await;
-        for batch in linked.chunks(CONCURRENT_READS) {
-            let reads: Vec<_> = batch.iter().map(|secret| refresh(app, secret)).collect();
-            join_all(reads).await;
-        }
+        let round = async {
+            let mut outcomes = Vec::new();
+            for batch in linked.chunks(CONCURRENT_READS) {
+                let reads: Vec<_> = batch.iter().map(|secret| refresh(app, secret)).collect();
+                outcomes.extend(join_all(reads).await);
+            }
+            outcomes.into_iter().collect::<CallOutcome>()
+        };
+        runner.round(round).await;
     }
 }
 
-async fn refresh(app: &App, secret: &SecretRecord) {
-    let Some(source) = &secret.vault else { return };
+async fn refresh(app: &App, secret: &SecretRecord) -> CallOutcome {
+    let Some(source) = &secret.vault else {
+        return Ok(());
+    };
     let result = latest_sealed(app, secret, &source.reference).await;
     let command = Command::Access(AccessCommand::RefreshSecret {
         seen: Box::new(secret.clone()),
         result,
     });
-    if let Err(error) = app.control.propose_for(command, None, None).await {
-        tracing::warn!(secret = %secret.name, %error, "could not store a refresh from Vault");
-    }
+    app.control.propose_for(command, None, None).await?;
+    Ok(())
 }
 
 async fn latest_sealed(

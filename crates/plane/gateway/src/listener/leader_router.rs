@@ -205,7 +205,7 @@ impl LeaderRouter {
     /// Runs `task` during each of this server's terms as leader.
     pub(crate) async fn while_leading(
         self: Arc<Self>,
-        task: fn(&App) -> futures::future::BoxFuture<'_, ()>,
+        task: fn(&Arc<App>) -> futures::future::BoxFuture<'_, ()>,
     ) {
         let mut leader = self.deps.leader_watch.clone();
         loop {

@@ -4,8 +4,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use prism_background::{CallFailure, LoopRunner};
 use prism_lifecycle::{Input, SavedInstance};
-use prism_types::{BLOCKED_MAX, InstanceId, RunId};
+use prism_types::{BLOCKED_MAX, ConditionKind, InstanceId, RunId};
 
 use super::handle::ExecutorInbox;
 use crate::redact::Redactor;
@@ -41,20 +42,25 @@ pub(super) fn find_new(shared: &WorkerShared, record: &SavedInstance) -> Option<
 /// Polls the running instances. Port scans and exits also look, so that no rollout ends before it
 /// can name them.
 pub(super) async fn watch(shared: Arc<WorkerShared>, inbox: ExecutorInbox) {
+    let mut runner = LoopRunner::on_node(ConditionKind::NodeMaintenance.of("blocked connections"))
+        .every(POLL_INTERVAL);
     loop {
-        tokio::time::sleep(POLL_INTERVAL).await;
+        runner.pause().await;
         let ids: Vec<InstanceId> = shared
             .table
             .select(|record| (record.is_running() && is_watched(record)).then_some(record.id));
-        if ids.is_empty() {
-            continue;
-        }
         let shared = Arc::clone(&shared);
-        let inputs = prism_spawn::blocking(move || {
-            let records = ids.into_iter().filter_map(|id| shared.table.get(id));
-            Vec::from_iter(records.filter_map(|record| find_new(&shared, &record)))
-        });
-        for input in inputs.await.unwrap_or_default() {
+        let round = async {
+            if ids.is_empty() {
+                return Ok(Vec::new());
+            }
+            let inputs = prism_spawn::blocking(move || {
+                let records = ids.into_iter().filter_map(|id| shared.table.get(id));
+                Vec::from_iter(records.filter_map(|record| find_new(&shared, &record)))
+            });
+            inputs.await.map_err(CallFailure::later)
+        };
+        for input in runner.round(round).await.unwrap_or_default() {
             inbox.input(input);
         }
     }

@@ -5,9 +5,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use prism_background::LoopRunner;
 use prism_driver::{DriverEvent, DriverResult, EventSink, ObservedRun};
 use prism_telemetry::{Timer, catalog};
-use prism_types::InstanceId;
+use prism_types::{ConditionKind, InstanceId};
 use tokio::sync::oneshot;
 
 use super::drivers::{RegisteredDriver, with_timeout};
@@ -71,30 +72,47 @@ impl DriverMonitor {
     }
 
     async fn watch_fingerprint(&self) {
+        let mut runner = self
+            .runner("health")
+            .every(Duration::from_millis(self.shared.config.heartbeat.0));
         loop {
-            tokio::time::sleep(Duration::from_millis(self.shared.config.heartbeat.0)).await;
-            if self.registered().ready().is_err() {
-                let Some(runs) = self.recover(LIST_TIMEOUT).await else {
-                    continue;
-                };
-                self.inbox
-                    .send(ExecutorMessage::Recovered(self.index, runs));
-            }
-            if self.registered().refresh().await {
-                self.shared.offers_changed.notify_one();
-            }
+            runner.pause().await;
+            let round = async {
+                if self.registered().ready().is_err() {
+                    let Some(runs) = self.recover(LIST_TIMEOUT).await else {
+                        return;
+                    };
+                    self.inbox
+                        .send(ExecutorMessage::Recovered(self.index, runs));
+                }
+                if self.registered().refresh().await {
+                    self.shared.offers_changed.notify_one();
+                }
+            };
+            runner.round_infallible(round).await;
         }
+    }
+
+    fn runner(&self, work: &str) -> LoopRunner<'static> {
+        LoopRunner::on_node(ConditionKind::NodeMaintenance.of(&format!(
+            "{} driver {work}",
+            self.shared.drivers.kinds_of(self.index).join("/")
+        )))
     }
 
     async fn watch_inventory(&self) {
         let interval = Duration::from_millis(self.shared.config.reconcile_interval.0);
+        let mut runner = self.runner("inventory").every(interval);
         loop {
-            tokio::time::sleep(interval).await;
+            runner.pause().await;
             self.registered().until_reachable().await;
-            if self.compare_inventory().await {
-                tokio::time::sleep(CONFIRM_DELAY).await;
-                self.compare_inventory().await;
-            }
+            let round = async {
+                if self.compare_inventory().await {
+                    tokio::time::sleep(CONFIRM_DELAY).await;
+                    self.compare_inventory().await;
+                }
+            };
+            runner.round_infallible(round).await;
         }
     }
 

@@ -6,13 +6,13 @@ use std::io;
 use std::mem::MaybeUninit;
 use std::os::fd::OwnedFd;
 use std::sync::{Arc, Weak};
-use std::time::Duration;
 
+use prism_background::{CallFailure, LoopRunner};
 use prism_logs::LineMatcher;
 use prism_protocol::Stream;
 use prism_protocol::logs::LogOrigin;
 use prism_telemetry::logs::{LogBatch, export};
-use prism_telemetry::{catalog, global, node_conditions};
+use prism_telemetry::{catalog, global};
 use prism_types::{Backoff, ConditionKind, Id};
 use rustix::fs::inotify::{self, CreateFlags, ReadFlags, WatchFlags};
 
@@ -63,25 +63,30 @@ impl LogExporter {
                 self.enqueue(log.origin);
             }
         }
-        let mut pause = PAUSE.first;
+        let mut runner = LoopRunner::on_node(ConditionKind::LogExport.of(""))
+            .every(PAUSE.first)
+            .with_backoff(PAUSE);
         while let Some(shared) = worker.upgrade() {
             self.collect_changes(&shared);
             let (batches, progress) = self.next_request(&shared);
             // A slow collector must not keep a stopped worker open.
             drop(shared);
-            let result = export(batches).and_then(|()| save(worker, &progress));
-            node_conditions().report(ConditionKind::LogExport.of(""), &result);
+            let rejected = runner.round_blocking(|| {
+                let rejected = export(batches)?;
+                save(worker, &progress).map_err(CallFailure::later)?;
+                Ok(rejected)
+            });
+            if let Some(rejected) = rejected {
+                runner.dropped(rejected, "lines");
+            }
             let has_backlog =
                 progress.iter().map(|it| it.bytes).sum::<u64>() >= REQUEST_BYTES as u64 / 2;
             for log in progress {
                 self.enqueue(log.origin);
             }
-            pause = match result {
-                Ok(()) if has_backlog => Duration::ZERO,
-                Ok(()) => PAUSE.first,
-                Err(_) => PAUSE.after(pause.max(PAUSE.first)),
-            };
-            std::thread::sleep(pause);
+            if rejected.is_none() || !has_backlog {
+                std::thread::sleep(runner.delay());
+            }
         }
     }
 

@@ -9,9 +9,9 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
+use prism_background::node_conditions;
 use prism_fs::{entries, private_dir, replace};
 use prism_spec::{ContentRange, JobSpec, Manifest, Outputs, limits};
-use prism_telemetry::node_conditions;
 use prism_types::{
     ConditionKind, ExitStatus, JobId, MessageMarker, Name, Reason, RunNote, RunReport, TaskRef,
 };

@@ -2,8 +2,8 @@
 
 use std::io;
 
+use prism_background::node_conditions;
 use prism_protocol::{NodeError, NodeFuture};
-use prism_telemetry::node_conditions;
 use prism_types::metering::MeteredRun;
 use prism_types::workload_metrics::{MetricSample, TrafficReport};
 use prism_types::{ConditionKind, TimeMs, WorkloadId};

@@ -8,10 +8,10 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::path::PathBuf;
 
+use prism_background::node_conditions;
 use prism_content::Bucket;
 use prism_fs::{entries, replace};
 use prism_protocol::{NodeError, Snapshot};
-use prism_telemetry::node_conditions;
 use prism_types::{ConditionKind, Id, Millis, Reason, Rejection};
 
 use super::snapshots::{read_record, record_path, snapshot_file};

@@ -5,9 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use prism_background::node_conditions;
 use prism_protocol::ToControl;
 use prism_spawn::BlockingTask;
-use prism_telemetry::{Timer, catalog, global, node_conditions};
+use prism_telemetry::{Timer, catalog, global};
 use prism_types::{AgentId, Bytes, ConditionKind, Id, InstanceId, Name};
 
 use super::{Worker, WorkerShared};

@@ -5,9 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use prism_background::{CallFailure, CallOutcome};
 use prism_frontend::identity::ProviderError;
 use prism_state::{State, UserCommand, UserRecord};
-use prism_types::TimeMs;
+use prism_types::{Backoff, ConditionKind, TimeMs};
 
 use super::provider;
 use crate::app::App;
@@ -25,24 +26,37 @@ pub(crate) async fn renew_while_leading(router: Arc<LeaderRouter>) {
 }
 
 async fn renew_periodically(app: &App) {
-    let (interval, mut pause) = (app.config.login_renewal, POLL_INTERVAL);
+    let interval = app.config.login_renewal;
+    let retry = RETRY_INTERVAL.min(interval);
+    let mut runner = app
+        .control
+        .runner(ConditionKind::LoginRenewal.of(""))
+        .every(POLL_INTERVAL.min(interval))
+        .with_backoff(Backoff::new(retry, retry));
     loop {
-        tokio::time::sleep(pause.min(interval)).await;
-        let now = app.control.now();
-        let users = app.control.read(|s| due(s, interval, now)).await;
-        let mut errors = Vec::new();
-        for batch in users.chunks(CONCURRENT_RENEWALS) {
-            let renewals: Vec<_> = batch.iter().map(|user| renew(app, user)).collect();
-            let results = join_all(renewals).await;
-            errors.extend(results.into_iter().filter_map(Result::err));
-        }
-        pause = POLL_INTERVAL;
-        if let Some(error) = errors.first() {
-            let (users, why) = (errors.len(), &error.rejection.message);
-            tracing::warn!(users, %why, "cannot renew logins; their tokens work until they expire");
-            pause = RETRY_INTERVAL;
-        }
+        runner.pause().await;
+        runner.round(renew_due(app, interval)).await;
     }
+}
+
+async fn renew_due(app: &App, interval: Duration) -> CallOutcome {
+    let now = app.control.now();
+    let users = app.control.read(|s| due(s, interval, now)).await;
+    let mut errors = Vec::new();
+    for batch in users.chunks(CONCURRENT_RENEWALS) {
+        let renewals: Vec<_> = batch.iter().map(|user| renew(app, user)).collect();
+        let results = join_all(renewals).await;
+        errors.extend(results.into_iter().filter_map(Result::err));
+    }
+    let Some(error) = errors.first() else {
+        return Ok(());
+    };
+    let step = format!(
+        "cannot renew {} of {} logins, whose tokens work until they expire",
+        errors.len(),
+        users.len()
+    );
+    Err(CallFailure::later(&error.rejection).context(step))
 }
 
 fn due(state: &State, interval: Duration, now: TimeMs) -> Vec<UserRecord> {

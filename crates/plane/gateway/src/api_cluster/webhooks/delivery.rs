@@ -6,8 +6,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use prism_api::EventView;
+use prism_background::{CallFailure, LoopRunner};
 use prism_state::{AccessCommand, Command, Delivery, State, WebhookProgress, WebhookRecord};
-use prism_types::{Backoff, Id, InstanceId, JobId, Millis, WorkloadId};
+use prism_types::{Backoff, ConditionKind, Id, InstanceId, JobId, Millis, WorkloadId};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
@@ -15,14 +16,12 @@ use super::message;
 use crate::api_data::events::{self, EventSelector};
 use crate::app::App;
 use crate::handler::api_error::ApiResult;
-use crate::listener::leader_router::{LeaderRouter, RouteTarget};
+use crate::listener::leader_router::LeaderRouter;
 
 /// Maximum pending deliveries per webhook. Later events wait in the log.
 const PENDING_MAX: usize = 100;
 /// Delays after failed deliveries.
 const RETRY_BACKOFF: Backoff = Backoff::from_millis(1_000, 300_000);
-/// The longest `Retry-After` that is honored.
-const RETRY_AFTER_MAX: Millis = Millis(3_600_000);
 /// A message is dropped once it reaches both this event age and this number of failures.
 const DROP_AFTER: (Millis, u32) = (Millis(3 * Millis::DAY.0), 10);
 /// Minimum time between reads of the event log, so that it is not read after every commit.
@@ -32,16 +31,14 @@ const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Whenever this server leads, resumes received pushes and delivers outgoing webhooks.
 pub(crate) async fn deliver(router: Arc<LeaderRouter>) {
-    let mut leader = router.deps.leader_watch.clone();
-    loop {
-        if matches!(leader.observe(), prism_control::LeaderState::Local(_))
-            && let Ok(RouteTarget::Local(app)) = router.target().await
-        {
-            crate::api_instances::stacks::resume_pushes(&app).await;
-            app.stop.run_until_cancelled(supervise(&app)).await;
-        }
-        leader.changed().await;
-    }
+    router
+        .while_leading(|app| {
+            Box::pin(async move {
+                crate::api_instances::stacks::resume_pushes(app).await;
+                supervise(app).await;
+            })
+        })
+        .await;
 }
 
 /// Keeps one delivery task running for each webhook.
@@ -65,8 +62,17 @@ async fn supervise(app: &Arc<App>) {
     }
 }
 
+/// The endpoint's failures are stored in the webhook, and raise the same condition.
+fn runner_for<'a>(app: &'a App, hook: &WebhookRecord) -> LoopRunner<'a> {
+    let key = ConditionKind::Webhook
+        .of(hook.name.as_str())
+        .in_namespace(&hook.namespace);
+    app.control.runner(key).every(50 * POLL_INTERVAL)
+}
+
 async fn serve(app: Arc<App>, id: Id) {
     let (mut changed, mut next, mut last_checkpoint) = (app.control.changed(), 0, Instant::now());
+    let mut runner = None;
     loop {
         changed.mark_unchanged();
         let Some(hook) = app
@@ -83,6 +89,7 @@ async fn serve(app: Arc<App>, id: Id) {
             sleep(POLL_INTERVAL).await;
             continue;
         }
+        let runner = runner.get_or_insert_with(|| runner_for(&app, &hook));
         let before = WebhookProgress {
             next: next.max(hook.progress.next),
             ..hook.progress.clone()
@@ -105,23 +112,22 @@ async fn serve(app: Arc<App>, id: Id) {
                 last_checkpoint = Instant::now();
             }
             next = progress.next;
-            ApiResult::Ok(progress.pending.iter().map(|delivery| delivery.due).min())
+            let due = progress.pending.iter().map(|delivery| delivery.due).min();
+            ApiResult::Ok((due, progress.dropped - before.dropped))
         };
-        match step.await.map(|due| {
-            due.map_or(CHECKPOINT_INTERVAL, |at| {
-                Duration::from_millis(at.since(app.control.now()).0)
-            })
-        }) {
-            Ok(Duration::ZERO) => {}
-            Ok(wait) => {
-                // A timeout means that the next step is due.
-                let _ = timeout(wait, changed.changed()).await;
-                sleep(POLL_INTERVAL).await;
-            }
-            Err(error) => {
-                tracing::warn!(webhook = %hook.name, why = error.rejection.message, "webhook delivery is stalled; retrying");
-                sleep(50 * POLL_INTERVAL).await;
-            }
+        let round = async { step.await.map_err(|error| error.rejection.into()) };
+        let Some((due, dropped)) = runner.round(round).await else {
+            runner.pause().await;
+            continue;
+        };
+        runner.dropped(dropped, "messages");
+        let wait = due.map_or(CHECKPOINT_INTERVAL, |at| {
+            Duration::from_millis(at.since(app.control.now()).0)
+        });
+        if !wait.is_zero() {
+            // A timeout means that the next step is due.
+            let _ = timeout(wait, changed.changed()).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 }
@@ -264,24 +270,24 @@ async fn deliver_next(
 fn record_failure(
     progress: &mut WebhookProgress,
     index: usize,
-    failure: &message::Failure,
+    failure: &CallFailure,
     is_old: bool,
     now: prism_types::TimeMs,
 ) {
     let Delivery { seq, failures, .. } = progress.pending[index];
-    progress.last_error = Some(format!("event {seq}: {:.300}", failure.why));
+    progress.last_error = Some(format!("event {seq}: {failure:.300}"));
     let backoff = RETRY_BACKOFF.delay_ms(failures);
     progress.pending[index] = Delivery {
         failures: failures + 1,
         due: now.after(backoff),
         ..progress.pending[index]
     };
-    if failure.is_permanent || is_old && failures >= DROP_AFTER.1 {
+    if matches!(failure, CallFailure::Refused(_)) || is_old && failures >= DROP_AFTER.1 {
         progress.pending.remove(index);
         progress.dropped += 1;
     }
-    if let Some(retry_after) = failure.retry_after {
-        progress.quiet_until = now.after(retry_after.min(RETRY_AFTER_MAX));
+    if let Some(delay) = failure.requested_delay() {
+        progress.quiet_until = now.after(Millis(delay.as_secs() * 1_000));
         progress
             .pending
             .iter_mut()

@@ -5,9 +5,10 @@ use aws_lc_rs::hmac;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use prism_api::{EventView, WebhookMessage};
+use prism_background::{CallFailure, CallOutcome};
 use prism_http::{Destination, PostResponse};
 use prism_state::{State, WebhookRecord};
-use prism_types::{JobId, Millis, Name};
+use prism_types::{JobId, Name};
 
 use crate::app::App;
 
@@ -29,25 +30,6 @@ pub(super) fn secret_name(name: &Name) -> String {
     format!("of webhook {name}")
 }
 
-/// A failed delivery.
-pub(super) struct Failure {
-    pub(super) why: String,
-    /// The delay that the endpoint requested with `Retry-After`.
-    pub(super) retry_after: Option<Millis>,
-    /// Whether the endpoint rejected the message permanently (410 Gone).
-    pub(super) is_permanent: bool,
-}
-
-impl From<String> for Failure {
-    fn from(message: String) -> Self {
-        Self {
-            why: message,
-            retry_after: None,
-            is_permanent: false,
-        }
-    }
-}
-
 pub(super) async fn destination(url: &str, allow_private: bool) -> Result<Destination, String> {
     let url = url::Url::parse(url).map_err(|e| e.to_string())?;
     prism_spawn::blocking(move || Destination::lookup(url, allow_private))
@@ -60,7 +42,26 @@ pub(super) fn subject_of(event: &EventView) -> Option<prism_types::Id> {
     event.subject.split('.').next()?.parse().ok()
 }
 
-pub(super) async fn send(app: &App, hook: &WebhookRecord, event: EventView) -> Result<(), Failure> {
+/// Only 410 Gone counts as a refusal, because an endpoint that is being deployed can return any other status.
+pub(super) async fn send(app: &App, hook: &WebhookRecord, event: EventView) -> CallOutcome {
+    let PostResponse {
+        status,
+        retry_after,
+    } = post(app, hook, event).await.map_err(CallFailure::later)?;
+    let message = match status {
+        200..300 => return Ok(()),
+        300..400 => format!("the endpoint returned {status}, and redirects are not followed"),
+        _ => format!("the endpoint returned {status}"),
+    };
+    let pause = retry_after
+        .and_then(|header| prism_api::retry_after(&header, std::time::SystemTime::now()));
+    Err(match status {
+        410 => CallFailure::Refused(message),
+        _ => CallFailure::Later(message, pause),
+    })
+}
+
+async fn post(app: &App, hook: &WebhookRecord, event: EventView) -> Result<PostResponse, String> {
     let key = app
         .control
         .unseal(&hook.namespace, &secret_name(&hook.name), &hook.sealed)
@@ -85,22 +86,7 @@ pub(super) async fn send(app: &App, hook: &WebhookRecord, event: EventView) -> R
     std::thread::Builder::new()
         .spawn(move || sender.send(endpoint.post(&headers, &body)))
         .map_err(|e| e.to_string())?;
-    let PostResponse {
-        status,
-        retry_after,
-    } = receiver.await.map_err(|e| e.to_string())??;
-    let message = match status {
-        200..300 => return Ok(()),
-        300..400 => format!("the endpoint returned {status}, and redirects are not followed"),
-        _ => format!("the endpoint returned {status}"),
-    };
-    let pause = retry_after
-        .and_then(|header| prism_api::retry_after(&header, std::time::SystemTime::now()));
-    Err(Failure {
-        why: message,
-        retry_after: pause.map(|pause| Millis(pause.as_secs().saturating_mul(1000))),
-        is_permanent: status == 410,
-    })
+    receiver.await.map_err(|e| e.to_string())?
 }
 
 /// Returns the message ID and body for an event.

@@ -292,7 +292,7 @@ pub(crate) async fn test(app: &App, request: &ApiRequest) -> ApiResult<Response<
     let attempt = async { Ok(message::send(app, &hook, event).await) };
     let subject = Subject::Namespace(hook.namespace.clone());
     let sent = app.on_node(request, subject, attempt).await?;
-    let error = sent.err().map(|failure| failure.why);
+    let error = sent.err().map(|failure| failure.to_string());
     response::json(&WebhookTested {
         delivered: error.is_none(),
         error,

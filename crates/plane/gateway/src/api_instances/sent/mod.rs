@@ -21,7 +21,7 @@ use axum::http::Response;
 use futures::future::join_all;
 use prism_api::{Op, StackBinds};
 use prism_state::{SentKind, SentPhase, SentService, State};
-use prism_types::{Name, Reason, WorkloadId};
+use prism_types::{ConditionKind, Name, Reason, WorkloadId};
 use tokio::sync::OwnedMutexGuard;
 
 use super::stacks::export::RemoteStack;
@@ -216,12 +216,16 @@ pub(crate) async fn follow_while_leading(router: Arc<LeaderRouter>) {
 }
 
 async fn follow(app: &App) {
+    let mut runner = app
+        .control
+        .runner(ConditionKind::ClusterMaintenance.of("remote workloads"))
+        .every(POLL_PAUSE);
     loop {
-        tokio::time::sleep(POLL_PAUSE).await;
+        runner.pause().await;
         let ids = |s: &State| Vec::from_iter(s.sent_services().map(|it| it.id));
         for batch in app.control.read(ids).await.chunks(CONCURRENT_POLLS) {
             let polls: Vec<_> = batch.iter().map(|id| poll(app, *id)).collect();
-            join_all(polls).await;
+            runner.round_infallible(join_all(polls)).await;
             tokio::time::sleep(BATCH_PAUSE).await;
         }
     }

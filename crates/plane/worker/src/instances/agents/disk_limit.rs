@@ -3,8 +3,9 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use prism_background::LoopRunner;
 use prism_runtime::Scratch;
-use prism_types::{Bytes, InstanceId};
+use prism_types::{Bytes, ConditionKind, InstanceId};
 
 use crate::instances::handle::{ExecutorInbox, ExecutorMessage};
 use crate::instances::operations::blocking;
@@ -15,14 +16,19 @@ const INTERVAL: Duration = Duration::from_secs(2);
 const IDLE_FACTOR: u32 = 20;
 
 pub(crate) async fn enforce(shared: Arc<WorkerShared>, inbox: ExecutorInbox) {
+    let mut runner = LoopRunner::on_node(ConditionKind::NodeMaintenance.of("agent disk limits"));
     loop {
         let began = Instant::now();
-        for id in shared.table.agent_runs().into_keys() {
-            if let Ok(Some(limit)) = blocking(&shared, move |shared| exceeded(shared, id)).await {
-                let why = format!("the agent's directory exceeds the disk limit of {limit}");
-                inbox.send(ExecutorMessage::VolumeFull(id, why));
+        let round = async {
+            for id in shared.table.agent_runs().into_keys() {
+                if let Ok(Some(limit)) = blocking(&shared, move |shared| exceeded(shared, id)).await
+                {
+                    let why = format!("the agent's directory exceeds the disk limit of {limit}");
+                    inbox.send(ExecutorMessage::VolumeFull(id, why));
+                }
             }
-        }
+        };
+        runner.round_infallible(round).await;
         tokio::time::sleep(INTERVAL.max(began.elapsed() * IDLE_FACTOR)).await;
     }
 }

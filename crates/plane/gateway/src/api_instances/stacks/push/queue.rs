@@ -6,8 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use prism_background::RetryBudget;
 use prism_state::{AccessCommand, Command, SecretRecord, State};
-use prism_types::Reason;
+use prism_types::{Backoff, Reason};
 use tokio::sync::OwnedMutexGuard;
 
 use super::GitTarget;
@@ -20,7 +21,8 @@ use crate::handler::api_request::ApiRequest;
 use crate::middleware::{auth, pipeline};
 
 /// Seconds before each further attempt after a temporary error. Senders do not deliver again.
-const RETRY_PAUSES: [u64; 5] = [1, 5, 15, 60, 180];
+const RETRY_BACKOFF: Backoff = Backoff::from_millis(1_000, 180_000).with_factor(4);
+const RETRY_TIME: Duration = Duration::from_secs(300);
 
 /// The delivery that the audit event names.
 #[derive(Debug, Default)]
@@ -130,9 +132,9 @@ async fn deploy_queued(app: Arc<App>, target: GitTarget) {
 
 /// Returns whether the push was deployed, its failure was recorded, or its target is gone.
 async fn deploy_with_retries(app: &Arc<App>, target: &GitTarget, origin: &PushOrigin) -> bool {
-    let mut pauses = RETRY_PAUSES.into_iter();
+    let mut retries = RetryBudget::new(RETRY_BACKOFF, RETRY_TIME);
     while let Err(error) = deploy_as_author(app, target, origin).await {
-        let (key, message) = (target.key(), error.rejection.message);
+        let (key, message) = (target.key(), error.rejection.message.clone());
         tracing::warn!(namespace = %key.namespace, name = %key.name, error = %message, "a push was not deployed");
         let recorded = app
             .control
@@ -141,8 +143,8 @@ async fn deploy_with_retries(app: &Arc<App>, target: &GitTarget, origin: &PushOr
         if let Err(why) = recorded {
             return why.reason == Reason::NotFound;
         }
-        match pauses.next().filter(|_| error.rejection.retryable) {
-            Some(seconds) => tokio::time::sleep(Duration::from_secs(seconds)).await,
+        match retries.pause_after(&error.rejection.into()) {
+            Some(pause) => tokio::time::sleep(pause).await,
             None => break,
         }
     }

@@ -1,0 +1,11 @@
+//! Runs background loops, and reports their failures, delays and dropped data as conditions.
+
+#![forbid(unsafe_code)]
+
+mod conditions;
+mod outcome;
+mod runner;
+
+pub use conditions::{ConditionSet, node_conditions};
+pub use outcome::{CallFailure, CallOutcome, RetryBudget};
+pub use runner::LoopRunner;

@@ -1,0 +1,109 @@
+//! Tests servers that return with an older copy of their directory.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use openraft::impls::Vote;
+use openraft::raft::{AppendEntriesRequest, VoteRequest};
+use prism_raft::RaftStore;
+use prism_raft::internals::{LeaderId, LogId, RaftRequest, RaftResponse};
+
+use crate::servers::{Servers, has_key, put, wait_for_convergence, wait_for_leader, wait_until};
+
+fn copy_dir(from: &Path, to: &Path) {
+    std::fs::create_dir(to).unwrap();
+    for entry in std::fs::read_dir(from).unwrap() {
+        let entry = entry.unwrap();
+        match entry.path().is_dir() {
+            true => copy_dir(&entry.path(), &to.join(entry.file_name())),
+            false => _ = std::fs::copy(entry.path(), to.join(entry.file_name())).unwrap(),
+        }
+    }
+}
+
+/// Copies the directory of an idle server.
+fn take_snapshot(servers: &Servers, server: u64) {
+    let root = servers.dir.path();
+    copy_dir(&root.join(server.to_string()), &root.join("snapshot"));
+}
+
+async fn stop_and_revert(servers: &Servers, server: u64) {
+    servers.stop(server).await;
+    let root = servers.dir.path();
+    std::fs::remove_dir_all(root.join(server.to_string())).unwrap();
+    std::fs::rename(root.join("snapshot"), root.join(server.to_string())).unwrap();
+}
+
+/// Three servers that have the key `late`, and a snapshot of one from before that key.
+async fn cluster_with_snapshot_of(server: u64) -> (Servers, Vec<Arc<RaftStore>>) {
+    let servers = Servers::new();
+    let (stores, leadership) = servers.three().await;
+    put(&stores[0], leadership.fence, "early").await.unwrap();
+    wait_for_convergence(&stores).await;
+    take_snapshot(&servers, server);
+    put(&stores[0], leadership.fence, "late").await.unwrap();
+    wait_for_convergence(&stores).await;
+    (servers, stores)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_reverted_follower_catches_up() {
+    let (servers, mut stores) = cluster_with_snapshot_of(3).await;
+    stop_and_revert(&servers, 3).await;
+    stores[2] = servers.start(3).await;
+    wait_for_convergence(&stores).await;
+    assert!(has_key(&stores[2], "late").await);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_reverted_leader_does_not_resume_its_term() {
+    let (servers, _) = cluster_with_snapshot_of(1).await;
+    for server in [2, 3] {
+        servers.stop(server).await;
+    }
+    stop_and_revert(&servers, 1).await;
+    let mut stores = Vec::new();
+    for server in 1..=3 {
+        stores.push(servers.start(server).await);
+    }
+    let (leader, _) = wait_for_leader(&stores).await;
+    assert!(has_key(&leader, "late").await);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_server_votes_only_for_a_candidate_with_every_entry_known_to_be_committed() {
+    let servers = Servers::new();
+    let store = servers.start(2).await;
+    let entry = |index| {
+        let leader_id = LeaderId {
+            term: 1,
+            node_id: 1,
+        };
+        Some(LogId { leader_id, index })
+    };
+    let heartbeat = AppendEntriesRequest {
+        vote: Vote::new_committed(1, 1),
+        prev_log_id: entry(9),
+        entries: Vec::new(),
+        leader_commit: entry(9),
+    };
+    store.answer(RaftRequest::Append(heartbeat)).await;
+    let is_granted = async |last| {
+        let mut request = VoteRequest::new(Vote::new(2, 3), entry(last));
+        // Skips the wait for the leader's lease.
+        request.leadership_transfer = true;
+        let response = store.answer(RaftRequest::Vote(request)).await;
+        matches!(response, RaftResponse::Vote(it) if it.vote_granted)
+    };
+    assert!(!is_granted(8).await);
+    assert!(is_granted(9).await);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_leader_knows_why_a_server_is_unreachable() {
+    let servers = Servers::new();
+    let (stores, _leadership) = servers.three().await;
+    servers.net.isolate(3);
+    let error = || stores.iter().take(2).find_map(|it| it.peer_error("at-3"));
+    wait_until("the cause", || error().as_deref() == Some("cut off")).await;
+}

@@ -104,8 +104,8 @@ pub use node_work::{NodeWork, WorkKind};
 pub use openapi::openapi;
 pub use orphan::{OrphanOwner, OrphanView};
 pub use overview::{
-    AgentCounts, ClusterUse, OVERVIEW_WINDOWS, Overview, OverviewAgent, OverviewJob, OverviewJobs,
-    OverviewPoint, Percentiles, ResourceUse, Throughput, WorkCount, WorkloadCounts,
+    AgentCounts, AttentionItem, ClusterUse, OVERVIEW_WINDOWS, Overview, OverviewAgent, OverviewJob,
+    OverviewJobs, OverviewPoint, Percentiles, ResourceUse, Throughput, WorkCount, WorkloadCounts,
     overview_event_kinds,
 };
 pub use policy::{Policy, Replay};

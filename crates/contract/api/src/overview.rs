@@ -129,7 +129,21 @@ wire! {
         pub blocked_saves: u64,
     }
 
-    /// An agent that is parked, waits for an approval or cannot save.
+    /// Work that has stopped, and that only a person can continue.
+    pub struct AttentionItem {
+        /// The kind of work, such as `workload`.
+        pub kind: String,
+        /// The name, or the ID of a sandbox.
+        pub name: String,
+        /// Namespace.
+        pub namespace: Name,
+        /// The state, in the terms of its kind.
+        pub state: String,
+        /// Why it has stopped.
+        pub message: String,
+    }
+
+    /// An agent that is parked, has failed, reached its budget, waits for an approval or cannot save.
     pub struct OverviewAgent {
         /// Agent name.
         pub name: String,
@@ -164,7 +178,9 @@ wire! {
         pub work: Option<Vec<WorkCount>>,
         /// Agent counts. Absent from older servers.
         pub agents: Option<AgentCounts>,
-        /// Up to five each of blocked saves, parked agents and approvals, if the caller may read agents.
+        /// Work of every kind that needs attention: up to five for each kind and problem that the caller may read. Absent from older servers.
+        pub needs_attention: Option<Vec<AttentionItem>>,
+        /// Up to five each of blocked saves, parked agents, other stopped agents and approvals, if the caller may read agents.
         #[serde(default)]
         pub agents_needing_attention: Vec<OverviewAgent>,
         /// Totals of the series, including jobs that were removed since.
@@ -174,7 +190,31 @@ wire! {
     }
 }
 
+impl From<&OverviewAgent> for AttentionItem {
+    fn from(agent: &OverviewAgent) -> Self {
+        Self {
+            kind: WorkType::Agent.to_string(),
+            name: agent.name.clone(),
+            namespace: agent.namespace.clone(),
+            state: agent.state.to_string(),
+            message: agent.message.clone(),
+        }
+    }
+}
+
 impl Overview {
+    /// The work that needs attention. An older server reports only agents.
+    pub fn attention(&self) -> Vec<AttentionItem> {
+        let agents = || {
+            Vec::from_iter(
+                self.agents_needing_attention
+                    .iter()
+                    .map(AttentionItem::from),
+            )
+        };
+        self.needs_attention.clone().unwrap_or_else(agents)
+    }
+
     /// The kinds of work that exist, except those that the caller shows in more detail.
     pub fn other_work(&self, shown: &[WorkType]) -> Vec<(WorkType, &WorkCount)> {
         self.work

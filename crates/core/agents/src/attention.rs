@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use prism_types::{AgentId, Name};
 
-use crate::{AgentTable, Text};
+use crate::{AgentReason, AgentRecord, AgentState, AgentTable, Text};
 
 /// The agents of one namespace that wait for a person.
 #[derive(Clone, Copy, Debug)]
@@ -15,8 +15,21 @@ pub struct NamespaceAttention<'a> {
     pub total: usize,
     /// The parked agents.
     pub parked: &'a BTreeSet<AgentId>,
+    /// The agents that have failed or reached their budget.
+    pub halted: &'a BTreeSet<AgentId>,
     /// The steps that wait for an approval.
     pub approvals: &'a BTreeSet<(AgentId, Text)>,
+}
+
+impl AgentRecord {
+    /// Whether the agent has failed or reached its budget. A child's failure goes to its parent.
+    pub(crate) fn is_halted(&self) -> bool {
+        match self.state() {
+            AgentState::Failed => self.parent.is_none(),
+            AgentState::Paused => self.pause == Some(AgentReason::BudgetReached),
+            _ => false,
+        }
+    }
 }
 
 impl AgentTable {
@@ -28,6 +41,7 @@ impl AgentTable {
                 namespace,
                 total: entry.agents.len(),
                 parked: &entry.parked,
+                halted: &entry.halted,
                 approvals: &entry.approvals,
             })
     }

@@ -79,6 +79,8 @@ pub(crate) struct NamespaceEntry {
     pub bytes: u64,
     pub directory_bytes: u64,
     pub parked: BTreeSet<AgentId>,
+    /// The other agents that only a person can resume.
+    pub halted: BTreeSet<AgentId>,
     /// The agents whose journal or state is near its limit.
     pub filling: BTreeSet<AgentId>,
     /// The steps that wait for an approval.
@@ -213,6 +215,7 @@ impl AgentTable {
             Record::Agent(r) if r.state() == AgentState::Parked => {
                 update_set(&mut entry.parked, r.id, add)
             }
+            Record::Agent(r) if r.is_halted() => update_set(&mut entry.halted, r.id, add),
             Record::Step(r) if matches!(r.wait.as_deref(), Some(StepWait::Approval { .. })) => {
                 update_set(&mut entry.approvals, (r.agent, r.name.clone()), add);
             }

@@ -1,6 +1,7 @@
 //! Nodes, access, backups, pools, webhooks and views of the whole cluster.
 
 pub(crate) mod allowances;
+mod attention;
 pub(crate) mod backups;
 pub(crate) mod ca;
 pub(crate) mod certificates;

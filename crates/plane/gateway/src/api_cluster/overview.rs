@@ -52,6 +52,7 @@ pub(crate) async fn get(app: &App, request: &ApiRequest) -> ApiResult<Response<B
         let sandboxes = state.sandboxes().filter(|sandbox| {
             !sandbox.state.is_final() && visibility.searches(&sandbox.spec.namespace)
         });
+        let agents = attention::list(app, state, request);
         Overview {
             now,
             window_ms: window.0,
@@ -70,7 +71,8 @@ pub(crate) async fn get(app: &App, request: &ApiRequest) -> ApiResult<Response<B
             agents: Some(attention::count(app, state, |namespace| {
                 visibility.searches(namespace)
             })),
-            agents_needing_attention: attention::list(app, state, request),
+            needs_attention: Some(super::attention::list(state, request, &agents, now)),
+            agents_needing_attention: agents,
             throughput: throughput(&total),
             series: intervals.iter().map(point).collect(),
         }

@@ -43,6 +43,7 @@ async fn the_overview_shows_problems_until_they_end() {
         "{message}"
     );
     assert_eq!(rows[1]["message"], "needs approval: Ship?");
+    assert_eq!(overview["needs_attention"][1]["kind"], "agent");
     client.post("agents/a/cancel", "").await.ok();
     assert_eq!(client.get("cluster").await.ok().json()["agents"], counts(0));
 }

@@ -1,6 +1,6 @@
 //! The overview page: headline numbers, charts, current jobs and recent events.
 
-mod agents;
+mod attention;
 mod charts;
 mod stats;
 
@@ -25,7 +25,7 @@ pub(crate) fn routes() -> Router {
 #[template(path = "overview/show.html")]
 struct OverviewPage {
     stats: Vec<stats::Stat>,
-    agents: Option<Table>,
+    attention: Option<Table>,
     windows: Tabs,
     /// Rendered and escaped HTML.
     charts: Vec<String>,
@@ -75,10 +75,10 @@ fn page(cx: &PageContext, overview: &Overview, events: Option<EventPage>) -> Ove
     ];
     let mut stats = stats::headline(cx, overview, selected);
     stats.extend(stats::other_work(cx, overview));
-    stats.extend(agents::stats(cx, overview));
+    stats.extend(attention::stats(cx, overview));
     OverviewPage {
         stats,
-        agents: agents::table(cx, overview),
+        attention: attention::table(cx, overview),
         windows,
         charts: charts::render(overview, cx.time_zone()),
         partial_since: overview.partial_since().map(|start| cx.time(start)),
@@ -178,7 +178,10 @@ mod tests {
 
     #[test]
     fn agents_that_need_attention_are_counted_and_linked() {
-        let html = html(&Overview::sample());
+        let html = html(&Overview {
+            needs_attention: None,
+            ..Overview::sample()
+        });
         for part in [
             "Blocked saves",
             "Approvals",
@@ -187,6 +190,20 @@ mod tests {
         ] {
             assert!(html.contains(part), "{part}: {html}");
         }
+    }
+
+    #[test]
+    fn a_workload_that_needs_attention_is_linked() {
+        let item = prism_api::AttentionItem {
+            kind: "workload".to_owned(),
+            name: "db".to_owned(),
+            ..prism_api::AttentionItem::sample()
+        };
+        let html = html(&Overview {
+            needs_attention: Some(vec![item]),
+            ..Overview::sample()
+        });
+        assert!(html.contains("/ui/workloads/db"), "{html}");
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Counts and lists parked agents, pending approvals and blocked saves.
+//! Counts and lists stopped agents, pending approvals and blocked saves.
 
 use prism_agent_service::views;
 use prism_agents::{AgentRecord, StepWait};
@@ -42,15 +42,17 @@ pub(crate) fn list(app: &App, state: &State, request: &ApiRequest) -> Vec<Overvi
         state: views::agent_state(agent),
         message,
     };
-    let (mut parked, mut approvals) = (Vec::new(), Vec::new());
+    let (mut parked, mut halted, mut approvals) = (Vec::new(), Vec::new(), Vec::new());
     for entry in agents
         .attention()
         .filter(|entry| visibility.searches(entry.namespace))
     {
         parked.extend(entry.parked.iter().rev().take(SHOWN).copied());
+        halted.extend(entry.halted.iter().rev().take(SHOWN).copied());
         approvals.extend(entry.approvals.iter().rev().take(SHOWN).cloned());
     }
     parked.sort_unstable();
+    halted.sort_unstable();
     approvals.sort_unstable();
     let blocked = app
         .agents
@@ -59,10 +61,11 @@ pub(crate) fn list(app: &App, state: &State, request: &ApiRequest) -> Vec<Overvi
         .rev()
         .filter(|agent| visibility.searches(&agent.namespace))
         .filter_map(|agent| Some(row(agent, app.agents.blocked_save(agent)?)));
-    let parked = parked.into_iter().rev().filter_map(|id| {
+    let stopped = |id| {
         let agent = agents.agent(id)?;
-        Some(row(agent, views::message(state, agent, &agent.cause()?)))
-    });
+        let message = agent.cause().map(|it| views::message(state, agent, &it));
+        Some(row(agent, message.unwrap_or_default()))
+    };
     let approvals = approvals.into_iter().rev().filter_map(|(id, step)| {
         let StepWait::Approval { prompt, .. } = agents.step(id, &step)?.wait.as_deref()? else {
             return None;
@@ -75,7 +78,8 @@ pub(crate) fn list(app: &App, state: &State, request: &ApiRequest) -> Vec<Overvi
     });
     blocked
         .take(SHOWN)
-        .chain(parked.take(SHOWN))
+        .chain(parked.into_iter().rev().filter_map(stopped).take(SHOWN))
+        .chain(halted.into_iter().rev().filter_map(stopped).take(SHOWN))
         .chain(approvals.take(SHOWN))
         .collect()
 }

@@ -48,6 +48,16 @@ pub(crate) fn state_of(state: &State, workload: &WorkloadRecord) -> WorkloadStat
     status::summarize(state, workload).state
 }
 
+/// The state and the cause, if the workload does not run again until someone changes it or its data.
+pub(crate) fn halt_of(state: &State, workload: &WorkloadRecord) -> Option<(WorkloadState, String)> {
+    let summary = status::summarize(state, workload);
+    if summary.state != WorkloadState::Failed && status::awaited_data(state, workload).is_none() {
+        return None;
+    }
+    let (_, _, message) = view::diagnose_workload(state, workload, &summary);
+    Some((summary.state, message.unwrap_or_default()))
+}
+
 fn with_id(state: &State, text: &str, visibility: &Visibility) -> Option<WorkloadId> {
     let record = state.workload(text.parse().ok()?)?;
     visibility

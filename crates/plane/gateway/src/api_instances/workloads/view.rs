@@ -88,7 +88,7 @@ pub(super) fn view_with(state: &State, id: WorkloadId, limit: usize) -> Option<W
     })
 }
 
-fn diagnose_workload(
+pub(super) fn diagnose_workload(
     state: &State,
     record: &WorkloadRecord,
     summary: &WorkloadSummary<'_>,

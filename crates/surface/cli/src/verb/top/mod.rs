@@ -72,7 +72,7 @@ async fn render(window: &str, server: &Server, out: &CliOutput) -> Result<String
     let tables = [
         tables::summary(&overview, window),
         tables::trends(&overview),
-        tables::agents(&overview),
+        tables::attention(&overview),
         tables::jobs("JOB WITH FAILURES", &overview.failing),
         tables::jobs("ACTIVE JOB", &overview.active),
         tables::events(&events, overview.now),

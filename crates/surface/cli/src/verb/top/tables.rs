@@ -51,19 +51,21 @@ pub(super) fn summary(overview: &Overview, window: &str) -> Table {
     table
 }
 
-pub(super) fn agents(overview: &Overview) -> Table {
+pub(super) fn attention(overview: &Overview) -> Table {
     let mut table = Table::new([
-        ("AGENT", Column::Cut),
+        ("NEEDS ATTENTION", Column::Cut),
+        ("KIND", Column::Whole),
         ("STATE", Column::Whole),
         ("NAMESPACE", Column::Extra),
         ("MESSAGE", Column::Cut),
     ]);
-    for agent in &overview.agents_needing_attention {
+    for item in overview.attention() {
         table.row([
-            agent.name.as_str(),
-            agent.state.as_str(),
-            agent.namespace.as_str(),
-            agent.message.as_str(),
+            item.name.as_str(),
+            item.kind.as_str(),
+            item.state.as_str(),
+            item.namespace.as_str(),
+            item.message.as_str(),
         ]);
     }
     table

@@ -1,6 +1,6 @@
-//! The overview's section on agents that need attention.
+//! The overview's section on work that needs attention.
 
-use prism_api::Overview;
+use prism_api::{Overview, WorkType};
 
 use super::stats::Stat;
 use crate::pages::agents::agent_path;
@@ -46,23 +46,32 @@ pub(super) fn stats(cx: &PageContext, overview: &Overview) -> Vec<Stat> {
 }
 
 pub(super) fn table(cx: &PageContext, overview: &Overview) -> Option<Table> {
-    let agents = &overview.agents_needing_attention;
+    let items = overview.attention();
     let columns = vec![
         Column::text("Name"),
+        Column::text("Kind"),
         Column::text("State"),
         Column::text("Namespace").secondary(),
         Column::wide("Message"),
     ];
-    let mut table = Table::new(cx, "Agents that need attention", columns);
-    for (index, agent) in agents.iter().enumerate() {
-        let url = cx.url_in(&agent_path(&agent.name), agent.namespace.as_str());
+    let mut table = Table::new(cx, "Needs attention", columns);
+    for (index, item) in items.iter().enumerate() {
+        let path = WorkType::named(&item.kind).map(|kind| match kind {
+            WorkType::Agent => agent_path(&item.name),
+            _ => format!("/ui/{}/{}", kind.plural(), item.name),
+        });
+        let name = match path {
+            Some(path) => Cell::link(&item.name, cx.url_in(&path, item.namespace.as_str())),
+            None => Cell::text(&item.name),
+        };
         let row = vec![
-            Cell::link(&agent.name, url),
-            Cell::state(agent.state),
-            Cell::text(&agent.namespace),
-            Cell::text(&agent.message),
+            name,
+            Cell::text(&item.kind),
+            Cell::state(&item.state),
+            Cell::text(&item.namespace),
+            Cell::text(&item.message),
         ];
         table.row(index, row);
     }
-    (!agents.is_empty()).then_some(table)
+    (!items.is_empty()).then_some(table)
 }

@@ -21,6 +21,10 @@ pub(crate) async fn watch(service: Arc<Backups>) {
     let mut failed = BTreeMap::<Name, Instant>::new();
     let conditions = service.control.conditions();
     let key = |name: &Name| ConditionKind::BackupRepository.of(name.as_str());
+    let mut runner = service
+        .control
+        .runner(ConditionKind::ClusterMaintenance.of("backup listing"))
+        .late_after(crate::ROUND_TIME);
     loop {
         let unlisted = |state: &State| {
             Vec::from_iter(
@@ -39,7 +43,7 @@ pub(crate) async fn watch(service: Arc<Backups>) {
             if failed
                 .get(&name)
                 .is_none_or(|at| at.elapsed() >= RETRY_PAUSE)
-                && let Err(error) = read_all(&service, &name).await
+                && let Some(Err(error)) = runner.round_infallible(read_all(&service, &name)).await
             {
                 let unverified =
                     |state: &State| state.repository(&name).and_then(|it| it.unverified_up_to);

@@ -39,6 +39,8 @@ use operation::Operation;
 /// How long nodes may take to connect to a new leader.
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(20);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// How long a background loop may work on a repository before that is reported.
+const ROUND_TIME: Duration = Duration::from_secs(6 * 3_600);
 
 /// One restic repository: the name of a repository, and a namespace or `None` for the cluster.
 type RepositoryPart = (Name, Option<Name>);

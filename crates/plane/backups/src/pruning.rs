@@ -27,6 +27,10 @@ struct PartStatus {
 
 pub(crate) async fn watch(service: Arc<Backups>) {
     let mut parts = BTreeMap::<RepositoryPart, PartStatus>::new();
+    let mut runner = service
+        .control
+        .runner(ConditionKind::ClusterMaintenance.of("backup pruning"))
+        .late_after(crate::ROUND_TIME);
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;
         let written = std::mem::take(&mut *service.written.lock());
@@ -45,7 +49,13 @@ pub(crate) async fn watch(service: Arc<Backups>) {
                     at.elapsed() >= RETRY_PAUSE
                 })
             {
-                let result = maintain(&service, part, status).await;
+                let Some(result) = runner
+                    .round_infallible(maintain(&service, part, status))
+                    .await
+                else {
+                    status.failed = Some(Instant::now());
+                    continue;
+                };
                 status.failed = result.is_err().then(Instant::now);
                 service
                     .control

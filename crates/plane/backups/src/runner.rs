@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures::FutureExt;
 use prism_gateway::backups::BackupFuture;
 use prism_state::{BackupCommand, OperationKind, OperationOutcome, OperationState, State};
-use prism_types::{Id, Reason, Rejection};
+use prism_types::{ConditionKind, Id, Reason, Rejection};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
@@ -27,13 +27,16 @@ struct RunningOperation {
 pub(crate) async fn watch(service: Arc<Backups>) {
     let mut running = BTreeMap::<Id, RunningOperation>::new();
     let mut changed = service.control.changed();
+    let mut runner = service
+        .control
+        .runner(ConditionKind::ClusterMaintenance.of("volume operations"));
     loop {
         changed.mark_unchanged();
         running.retain(|_, it| !it.task.is_finished());
-        let due = service
+        let round = service
             .control
-            .read(|state| reconcile(&service, state, &running))
-            .await;
+            .read(|state| reconcile(&service, state, &running));
+        let due = runner.round_infallible(round).await.unwrap_or_default();
         for id in due {
             if service.propose(BackupCommand::Start(id)).await.is_ok()
                 && let Some(record) = service

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use prism_state::State;
-use prism_types::{Id, Millis, TimeMs};
+use prism_types::{ConditionKind, Id, Millis, TimeMs};
 
 use crate::Backups;
 
@@ -14,8 +14,12 @@ const SCAN_INTERVAL: Millis = Millis(10_000);
 
 pub(crate) async fn watch(service: Arc<Backups>) {
     let (mut seen, mut idle) = (None, TimeMs(0)..TimeMs(0));
+    let mut runner = service
+        .control
+        .runner(ConditionKind::ClusterMaintenance.of("backup schedule"))
+        .every(CHECK_INTERVAL);
     loop {
-        tokio::time::sleep(CHECK_INTERVAL).await;
+        runner.pause().await;
         let scan = |state: &State| {
             let (now, current) = (service.control.now(), fingerprint(state));
             if seen.replace(current) == Some(current) && idle.contains(&now) {
@@ -26,11 +30,16 @@ pub(crate) async fn watch(service: Arc<Backups>) {
             idle = now..next.unwrap_or(latest).min(latest);
             requests
         };
-        let requests = service.control.read(scan).await;
-        for request in requests {
-            if let Err(error) = service.request(request).await {
-                tracing::warn!(%error, "could not queue a scheduled backup; will retry");
+        let round = async {
+            let mut outcome = Ok(());
+            for request in service.control.read(scan).await {
+                outcome = outcome.and(service.request(request).await.map(drop));
             }
+            Ok(outcome?)
+        };
+        if runner.round(round).await.is_none() {
+            // Scan again, so that the condition lasts until the request succeeds.
+            seen = None;
         }
     }
 }

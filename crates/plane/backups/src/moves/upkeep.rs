@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use prism_protocol::rpc;
 use prism_state::{DataPlan, State};
-use prism_types::{Millis, NodeId, NodeState, Rejection, TimeMs};
+use prism_types::{ConditionKind, Millis, NodeId, NodeState, Rejection, TimeMs};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::Backups;
@@ -18,16 +18,20 @@ const RECOVERY_RETRY: Duration = Duration::from_secs(60);
 
 pub(crate) async fn watch(service: Arc<Backups>) {
     let (control, mut tried) = (&service.control, BTreeMap::<NodeId, Instant>::new());
+    let mut recoveries = BTreeMap::new();
     let mut changed = control.changed();
     let (mut is_outdated, mut outages) = (true, Outages::new());
+    let mut runner = control.runner(ConditionKind::ClusterMaintenance.of("data guards"));
     loop {
         sleep(INTERVAL).await;
         if is_outdated || changed.has_changed().unwrap_or(false) {
             changed.mark_unchanged();
-            is_outdated = update_guards(&service, None).await;
+            is_outdated =
+                runner.round_infallible(update_guards(&service, None)).await != Some(false);
         }
         tried.retain(|_, at| at.elapsed() < RECOVERY_RETRY);
         outages = control.read(|state| current_outages(state, &outages)).await;
+        recoveries.retain(|node, _| outages.keys().any(|(offline, _)| offline == node));
         for (&(node, since), noticed) in &outages {
             // A clock that jumps, or differs from the previous leader's, must not shorten a lease.
             let now = control
@@ -41,9 +45,13 @@ pub(crate) async fn watch(service: Arc<Backups>) {
                 continue;
             }
             tried.insert(node, Instant::now());
-            if let Err(error) = recover(&service, node, now).await {
-                tracing::warn!(%node, %error, "could not start an automatic recovery");
-            }
+            let key = ConditionKind::ClusterMaintenance.of(&format!("recovery of node {node}"));
+            let runner = recoveries
+                .entry(node)
+                .or_insert_with(|| control.runner(key));
+            runner
+                .round(async { Ok(recover(&service, node, now).await?) })
+                .await;
         }
     }
 }

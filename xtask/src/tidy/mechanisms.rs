@@ -178,13 +178,17 @@ pub fn check(repo: &Repo) -> Result<Vec<String>> {
     Ok(problems)
 }
 
+/// Whether a source file is part of the programs, rather than of their tests.
+pub(super) fn is_product(path: &str) -> bool {
+    (path.starts_with("crates/") || path.starts_with("src/"))
+        && !["/tests/", "tests.rs", "-kit/"]
+            .iter()
+            .any(|part| path.contains(part))
+}
+
 impl Mechanism {
     fn copies(&self, path: &str, text: &str) -> Vec<String> {
-        let is_product = (path.starts_with("crates/") || path.starts_with("src/"))
-            && !["/tests/", "tests.rs", "-kit/"]
-                .iter()
-                .any(|part| path.contains(part));
-        if !is_product || self.allowed.iter().any(|prefix| path.starts_with(prefix)) {
+        if !is_product(path) || self.allowed.iter().any(|prefix| path.starts_with(prefix)) {
             return Vec::new();
         }
         text.lines()

@@ -4,6 +4,7 @@ mod crates;
 mod docs;
 mod features;
 mod licences;
+mod loops;
 mod mechanisms;
 mod rings;
 mod sources;
@@ -22,6 +23,7 @@ const CHECKS: &[(&str, Check)] = &[
     ("features", features::check),
     ("sources", sources::check),
     ("mechanisms", mechanisms::check),
+    ("loops", loops::check),
     ("docs", docs::check),
     ("licences", licences::check),
     ("vendored", crate::vendored::check),

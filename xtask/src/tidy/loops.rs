@@ -1,0 +1,157 @@
+//! Refuses background loops that do not work through `LoopRunner`, because their failures would go unreported.
+//!
+//! A background loop waits on a timer, and either ends only at shutdown or logs warnings. The check
+//! relies on rustfmt's indentation to find a loop's body.
+
+use std::collections::BTreeSet;
+
+use anyhow::Result;
+
+use super::mechanisms::is_product;
+use crate::repo::Repo;
+
+const WAITS: &[&str] = &[
+    "sleep(",
+    "sleep_until(",
+    ".tick()",
+    "timeout(",
+    "runner.pause()",
+];
+const EXITS: &[&str] = &["return", "break", "?"];
+const SHUTDOWN: &[&str] = &["stop.cancelled()", "until_cancelled"];
+const WARNINGS: &[&str] = &["warn!", "error!"];
+
+/// The loops that have their own way to report, as `PATH:FUNCTION`.
+const EXCEPTIONS: &[&str] = &[
+    // These accept connections or datagrams, and pause only after an error.
+    "crates/engine/network/src/relay.rs:serve_run",
+    "crates/engine/proxy/src/tcp/mod.rs:serve",
+    "crates/engine/proxy/src/udp/mod.rs:serve",
+    "crates/engine/telemetry/src/listener.rs:serve_worker_metrics",
+    "crates/engine/tunnel/src/listen.rs:run",
+    "crates/plane/agent-host/src/server.rs:accept",
+    "crates/plane/cluster/src/accept.rs:serve",
+    "crates/plane/cluster/src/worker_listener.rs:serve",
+    "crates/plane/daemon/src/grpc/worker.rs:accept",
+    "crates/plane/gateway/src/listener/server.rs:accept",
+    // These serve one request or one run, which reports their failures.
+    "crates/driver/docker/src/logs/mod.rs:follow_logs",
+    "crates/plane/agent-host/src/monitor.rs:monitor_cpu",
+    "crates/plane/agent-host/src/monitor.rs:monitor_idleness",
+    "crates/plane/agent-host/src/warnings.rs:monitor_files",
+    "crates/plane/builds/src/output.rs:follow",
+    "crates/plane/gateway/src/api_cluster/changes.rs:follow",
+    "crates/plane/gateway/src/api_instances/logs.rs:copy",
+    "crates/plane/gateway/src/api_instances/running_work.rs:keep_awake",
+    "crates/plane/gateway/src/api_instances/sandbox_start.rs:wait_while",
+    "crates/plane/gateway/src/api_instances/stacks/push/queue.rs:deploy_with_retries",
+    "crates/plane/gateway/src/api_jobs/results/mod.rs:send_all",
+    "crates/plane/worker/src/membership.rs:join",
+    // These keep a connection or lease, whose loss shows in the state of the node or its driver.
+    "crates/driver/docker/src/watch.rs:watch",
+    "crates/engine/etcd/src/lead.rs:keep_alive",
+    "crates/engine/tunnel/src/dial.rs:maintain",
+    "crates/plane/daemon/src/session.rs:run",
+    "crates/plane/daemon/src/worker_node.rs:session_loop",
+    "crates/plane/transport/src/relay.rs:send_pings",
+    "crates/plane/worker/src/instances/executor.rs:run",
+    "crates/plane/worker/src/session.rs:run",
+    // These run while there is no leader to collect a condition, or decide when the process exits.
+    "crates/driver/native/src/layers/store.rs:open",
+    "crates/engine/raft/src/disk/space.rs:retry_while_full",
+    "crates/plane/cluster/src/bootstrap/polling.rs:serve",
+    "crates/plane/daemon/src/borrowed/mod.rs:join",
+    "crates/plane/daemon/src/introduction.rs:announce",
+    "crates/plane/daemon/src/introduction.rs:retry_until_registered",
+    "crates/plane/daemon/src/leadership.rs:wait_elected",
+    "crates/plane/daemon/src/removed_server.rs:watch",
+    "src/bin/prismd/address_change.rs:watch",
+    // These run in a guest or a helper process, whose conditions nothing collects.
+    "crates/driver/guest/src/thrashing.rs:watch",
+    "crates/driver/shim/src/full_vm.rs:shut_down",
+    "crates/driver/shim/src/microvm/link.rs:maintain",
+    "crates/engine/proxy/src/members/shortcuts.rs:keep_fresh",
+    "crates/engine/proxy/src/process/upkeep.rs:run",
+    "crates/engine/proxy/src/threads.rs:start_thread",
+];
+
+/// Checks the daemon's sources. The clients have a user to report to.
+pub fn check(repo: &Repo) -> Result<Vec<String>> {
+    let mut unused = BTreeSet::from_iter(EXCEPTIONS.iter().copied());
+    let mut problems = Vec::new();
+    for file in repo.texts(&[".rs"])? {
+        if !is_product(&file.path) || file.path.starts_with("crates/surface/") {
+            continue;
+        }
+        for (line, function) in unreported_loops(&file.text) {
+            let name = format!("{}:{function}", file.path);
+            unused.remove(name.as_str());
+            if !EXCEPTIONS.contains(&name.as_str()) {
+                problems.push(format!(
+                    "{}:{line}: `{function}` has a background loop; do its work in a round of prism_background::LoopRunner",
+                    file.path
+                ));
+            }
+        }
+    }
+    problems.extend(
+        unused
+            .iter()
+            .map(|name| format!("{}: {name} is no longer needed", file!())),
+    );
+    Ok(problems)
+}
+
+/// The line and enclosing function of each background loop that runs no round.
+fn unreported_loops(text: &str) -> Vec<(usize, &str)> {
+    let lines = Vec::from_iter(text.lines().take_while(|line| *line != "mod tests {"));
+    let is_code = |line: &&str| !line.trim_start().starts_with("//");
+    let (mut function, mut found) = ("", Vec::new());
+    for (index, line) in lines.iter().enumerate().filter(|(_, line)| is_code(line)) {
+        let code = line.trim_start();
+        if let Some((_, rest)) = code.split_once("fn ") {
+            function = rest.split(['(', '<']).next().unwrap_or_default();
+        }
+        let is_while = code.starts_with("while ");
+        if !is_while && !code.ends_with("loop {") {
+            continue;
+        }
+        let end = format!("{}}}", &line[..line.len() - code.len()]);
+        let body = lines[index..]
+            .iter()
+            .copied()
+            .take_while(|line| !line.starts_with(&end));
+        // Without the method of floating-point numbers.
+        let body = String::from_iter(body.filter(is_code)).replace(".round()", "");
+        let has = |patterns: &[&str]| patterns.iter().any(|pattern| body.contains(pattern));
+        let is_endless = !is_while && !has(EXITS) || has(SHUTDOWN);
+        if has(WAITS) && (is_endless || has(WARNINGS)) && !body.contains(".round") {
+            found.push((index + 1, function));
+        }
+    }
+    found
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_background_loop_without_a_round_is_refused() {
+        for (body, is_refused) in [
+            ("sleep(PAUSE).await; work();", true),
+            ("sleep(PAUSE).await; if done { return; } warn!();", true),
+            (
+                "select! { stop.cancelled() => return, sleep(PAUSE) => {} }",
+                true,
+            ),
+            ("sleep(PAUSE).await; if done { return; }", false),
+            ("runner.pause().await; runner.round(work()).await;", false),
+            ("serve(inbox.recv().await);", false),
+        ] {
+            let text = format!("async fn watch() {{\n    loop {{\n        {body}\n    }}\n}}");
+            let expected = Vec::from_iter(is_refused.then_some((2, "watch")));
+            assert_eq!(unreported_loops(&text), expected, "{body}");
+        }
+    }
+}

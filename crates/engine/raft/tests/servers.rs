@@ -115,9 +115,8 @@ pub async fn wait_for_leader(stores: &[Arc<RaftStore>]) -> (Arc<RaftStore>, Lead
 
 pub async fn wait_for_convergence(stores: &[Arc<RaftStore>]) {
     let state = |s: &Arc<RaftStore>| (s.status().revision, s.status().fence, s.status().keys);
-    let first = state(&stores[0]);
     wait_until("all to be equal", || {
-        stores.iter().all(|s| state(s) == first)
+        stores.iter().all(|s| state(s) == state(&stores[0]))
     })
     .await;
 }

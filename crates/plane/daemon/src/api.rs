@@ -420,7 +420,7 @@ impl CertReloader {
                     Err(why) => {
                         self.current.write().1 = stamps;
                         Err(CallFailure::Refused(format!(
-                            "{why}; still serving the previous certificate"
+                            "cannot use the new certificate: {why}; still serving the previous one"
                         )))
                     }
                 }

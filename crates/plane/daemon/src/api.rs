@@ -396,8 +396,10 @@ impl CertReloader {
     /// Reloads the files whenever they change, until `stop` is cancelled. Invalid files leave the
     /// current certificate in use.
     async fn reload_loop(self: Arc<Self>, stop: CancellationToken) {
-        let mut runner =
-            LoopRunner::on_node(ConditionKind::ApiCertificate.of("reload")).every(RELOAD_INTERVAL);
+        let new_runner = || {
+            LoopRunner::on_node(ConditionKind::ApiCertificate.of("reload")).every(RELOAD_INTERVAL)
+        };
+        let mut runner = new_runner();
         while stop.run_until_cancelled(runner.pause()).await.is_some() {
             if let Some(validity) = prism_pki::certificate_validity(&self.leaf.read()) {
                 let key = ConditionKind::ApiCertificate.of("expiry");
@@ -408,6 +410,8 @@ impl CertReloader {
             if same {
                 continue;
             }
+            // New files replace the old problem, so that their failure is logged too.
+            runner = new_runner();
             runner.round_blocking(|| {
                 let mut current_leaf = self.leaf.write();
                 match self.files.load(self.trust.clone(), &current_leaf) {

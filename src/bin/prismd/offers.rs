@@ -3,7 +3,7 @@
 use std::os::unix::fs::FileTypeExt;
 use std::path::PathBuf;
 
-use prism_content::{Bucket, BucketOptions, Registries};
+use prism_content::{Bucket, BucketConfig, BucketOptions, Registries};
 use prism_daemon::OfferConfig;
 use prism_types::{Bytes, Name};
 
@@ -55,7 +55,7 @@ pub(crate) struct OfferArgs {
     #[arg(long, global = true, env = "PRISM_BUCKET", value_name = "URL")]
     #[arg(help_heading = help::TASKS)]
     bucket: Option<String>,
-    /// Address the bucket as HOST/BUCKET (path) or BUCKET.HOST (virtual) [default: path]
+    /// Address buckets as HOST/BUCKET (path) or BUCKET.HOST (virtual) [default: path]
     #[arg(
         long,
         global = true,
@@ -64,11 +64,11 @@ pub(crate) struct OfferArgs {
     )]
     #[arg(help_heading = help::TASKS)]
     bucket_addressing: Option<String>,
-    /// Read the bucket's credentials, region and endpoint from this AWS profile
+    /// Read the credentials, region and endpoint for --bucket, and for repositories without keys, from this AWS profile
     #[arg(long, global = true, env = "PRISM_BUCKET_PROFILE", value_name = "NAME")]
     #[arg(help_heading = help::TASKS)]
     bucket_profile: Option<String>,
-    /// Get and renew the bucket's credentials at this endpoint; without it, no metadata service is contacted
+    /// Get and renew the credentials for --bucket, and for repositories without keys, at this endpoint; without it, no metadata service is contacted
     #[arg(
         long,
         global = true,
@@ -178,15 +178,15 @@ pub(crate) fn read(args: OfferArgs, file: OfferArgs) -> Result<OfferConfig, Stri
         .max_image_size
         .or(file.max_image_size)
         .unwrap_or(offers.max_image_size);
-    let options = BucketOptions {
+    offers.bucket_config = BucketConfig::of_node(BucketOptions {
         addressing: args.bucket_addressing.or(file.bucket_addressing),
         profile: args.bucket_profile.or(file.bucket_profile),
         credentials_url: args.bucket_credentials_url.or(file.bucket_credentials_url),
-    };
+    });
     offers.bucket = args
         .bucket
         .or(file.bucket)
-        .map(|url| Bucket::new(&url, &options))
+        .map(|url| Bucket::new(&url, &offers.bucket_config))
         .transpose()
         .map_err(|why| format!("--bucket: {why}"))?;
     Ok(offers)

@@ -12,6 +12,7 @@ pub const BUCKET_VARIABLES: &[&str] = &[
     "AWS_ENDPOINT_URL",
     "AWS_ENDPOINT_URL_S3",
     "AWS_REQUEST_CHECKSUM_CALCULATION",
+    "PRISM_BUCKET_ADDRESSING",
 ];
 
 wire! {
@@ -23,7 +24,7 @@ wire! {
         pub location: String,
         /// Encrypts the backups. It is never returned.
         pub passphrase: String,
-        /// A bucket's settings, such as `AWS_ACCESS_KEY_ID`. Default: each node's environment.
+        /// A bucket's settings, such as `AWS_ACCESS_KEY_ID`. Default: each node's settings.
         pub variables: Option<Labels>,
     }
 

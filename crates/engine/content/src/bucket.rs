@@ -1,6 +1,7 @@
 //! Client for S3-compatible buckets.
 
 mod checksum;
+mod config;
 mod credentials;
 mod download;
 mod endpoint;
@@ -16,14 +17,14 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use prism_http::{self as http, Response, retrying};
+use prism_http::{self as http, OutageRetry, Response};
 use rusty_s3::actions::ListObjectsV2;
 use rusty_s3::{Credentials, S3Action};
 
 use crate::error::invalid;
+pub use config::{BucketConfig, BucketOptions};
 use credentials::CredentialCache;
 pub use download::DownloadSummary;
-pub use settings::BucketOptions;
 
 const SIGNED_FOR: Duration = Duration::from_secs(3_600);
 const LIST_PAGES_MAX: usize = 100_000;
@@ -39,6 +40,8 @@ pub struct Bucket {
     credentials: Arc<CredentialCache>,
     agent: ureq::Agent,
     sends_checksums: bool,
+    /// Without this, a request is repeated only for a few seconds.
+    outage: Option<Arc<OutageRetry>>,
 }
 
 /// An entry of a listing.
@@ -64,6 +67,23 @@ impl Bucket {
     /// The URL of the prefix, without credentials.
     pub fn location(&self) -> String {
         self.bucket.object_url(&self.prefix).to_string()
+    }
+
+    /// Repeats each request for up to `limit` while the bucket is unavailable.
+    #[must_use]
+    pub fn with_outage_wait(mut self, limit: Duration) -> Self {
+        self.outage = Some(Arc::new(OutageRetry::new(limit)));
+        if let Some(legacy) = &mut self.legacy {
+            legacy.outage.clone_from(&self.outage);
+        }
+        self
+    }
+
+    fn retrying<T>(&self, attempt: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+        match &self.outage {
+            Some(outage) => outage.run(attempt),
+            None => http::retrying(attempt),
+        }
     }
 
     /// URLs resolve `..`, so an unchecked key could name any object.
@@ -96,7 +116,23 @@ impl Bucket {
                 response = send(Some(&renewed)).map_err(ureq::Error::into_io)?;
             }
         }
+        self.check_region(&response)?;
         http::success(response)
+    }
+
+    /// S3's own message for a wrong region does not always name the right one.
+    fn check_region(&self, response: &Response) -> io::Result<()> {
+        let used = self.bucket.region();
+        match http::header(response, "x-amz-bucket-region") {
+            Some(region)
+                if region != used && matches!(response.status().as_u16(), 301 | 307 | 400) =>
+            {
+                Err(invalid(format!(
+                    "the bucket is in region {region}, not {used}; set AWS_REGION={region}"
+                )))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Visits every object under a directory.
@@ -133,7 +169,7 @@ impl Bucket {
         let prefix = format!("{}/", self.full_key(directory)?);
         let mut next: Option<String> = None;
         for _ in 0..LIST_PAGES_MAX {
-            let page = retrying(|| {
+            let page = self.retrying(|| {
                 text(self.request(|signer| {
                     let mut list = self.bucket.list_objects_v2(signer);
                     list.with_prefix(prefix.as_str());
@@ -144,7 +180,8 @@ impl Bucket {
                     self.agent.get(list.sign(SIGNED_FOR).as_str()).call()
                 })?)
             })?;
-            let page = ListObjectsV2::parse_response(&page).map_err(io::Error::other)?;
+            let page = ListObjectsV2::parse_response(&page)
+                .map_err(|e| invalid(format!("the response is not a bucket listing: {e}")))?;
             for object in &page.contents {
                 // Consoles create empty objects that end in a slash to represent directories.
                 if let Some(name) = object.key.strip_prefix(&prefix)
@@ -172,7 +209,7 @@ impl Bucket {
     pub fn delete(&self, key: &str) -> io::Result<()> {
         self.in_legacy(|legacy| legacy.delete(key))?;
         let key = self.full_key(key)?;
-        let deleted = retrying(|| {
+        let deleted = self.retrying(|| {
             self.request(|signer| {
                 let url = self.bucket.delete_object(signer, &key).sign(SIGNED_FOR);
                 self.agent.delete(url.as_str()).call()

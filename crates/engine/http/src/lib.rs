@@ -7,6 +7,7 @@ mod address_policy;
 mod connector;
 mod download;
 mod no_proxy;
+mod outage;
 mod post;
 mod proxy;
 mod retry;
@@ -29,9 +30,10 @@ pub use address_policy::AddressPolicy;
 pub use connector::{Connector, RequestSender, Socket, Stream, TlsRequired, authority, is_local};
 pub use download::download;
 pub use no_proxy::NoProxy;
+pub use outage::OutageRetry;
 pub use post::{Destination, PostResponse};
 pub use proxy::{ProxyEndpoint, ProxyVariables};
-pub use retry::{Retry, retrying};
+pub use retry::{Retry, is_outage, retrying};
 pub use status::error_status;
 pub use tls_settings::{TlsSettings, parse_certificates};
 
@@ -142,9 +144,10 @@ pub fn success(response: Response) -> io::Result<Response> {
     let retry_after = requested_delay(&response);
     let text = String::from_utf8(body(response, 64 << 10).unwrap_or_default()).unwrap_or_default();
     let json: serde_json::Value = serde_json::from_str(&text).unwrap_or_default();
+    let element = |tag: &str| text.split_once(tag)?.1.split('<').next();
     let detail = json["errors"][0]["message"]
         .as_str()
-        .or_else(|| text.split_once("<Message>")?.1.split('<').next());
+        .or_else(|| element("<Message>"));
     let detail: String = detail
         .unwrap_or_default()
         .chars()
@@ -156,6 +159,7 @@ pub fn success(response: Response) -> io::Result<Response> {
         status::StatusError {
             status,
             detail,
+            code: element("<Code>").unwrap_or_default().to_owned(),
             retry_after,
         },
     ))

@@ -47,9 +47,6 @@ impl Retry {
     }
 
     fn pause(self, error: &io::Error, retries: u32) -> Option<Duration> {
-        use io::ErrorKind::{
-            ConnectionRefused, InvalidData, NotFound, PermissionDenied, StorageFull,
-        };
         if let Some(response) = StatusError::of(error)
             && matches!(response.status.as_u16(), 429 | 502..=504)
         {
@@ -58,16 +55,26 @@ impl Retry {
                 .max(response.retry_after.unwrap_or_default());
             return (retries < BUSY_RETRIES).then_some(pause);
         }
-        let is_final = matches!(
-            error.kind(),
-            NotFound | PermissionDenied | InvalidData | StorageFull | ConnectionRefused
-        );
+        let is_final = !is_outage(error) || error.kind() == io::ErrorKind::ConnectionRefused;
         (self == Self::Transient && !is_final && retries < FAILURE_RETRIES)
             .then(|| FAILURE_BACKOFF.delay(retries))
     }
 }
 
-/// Makes a request, and repeats it after transient failures.
+/// Whether the same request may succeed later. Any other error is a refusal, which lasts until
+/// someone changes a setting.
+pub fn is_outage(error: &io::Error) -> bool {
+    use io::ErrorKind::{InvalidData, InvalidInput, NotFound, PermissionDenied, StorageFull};
+    match StatusError::of(error) {
+        Some(response) => response.is_temporary(),
+        None => !matches!(
+            error.kind(),
+            NotFound | PermissionDenied | InvalidData | InvalidInput | StorageFull
+        ),
+    }
+}
+
+/// Makes a request, and repeats it for a few seconds after transient failures.
 pub fn retrying<T>(mut attempt: impl FnMut() -> io::Result<T>) -> io::Result<T> {
     attempt().or_else(|error| Retry::Transient.after(error, attempt))
 }
@@ -118,6 +125,24 @@ mod tests {
         assert!(Retry::Transient.pause(&timeout, 0).is_some());
         assert_eq!(Retry::Busy.pause(&timeout, 0), None);
         assert_eq!(Retry::Transient.pause(&failure(404, "1"), 0), None);
+    }
+
+    #[test]
+    fn an_outage_differs_from_a_refusal() {
+        for status in [408, 429, 500, 503] {
+            assert!(is_outage(&failure(status, "")), "{status}");
+        }
+        for status in [301, 400, 403, 404, 501, 507] {
+            assert!(!is_outage(&failure(status, "")), "{status}");
+        }
+        assert!(is_outage(&io::ErrorKind::ConnectionRefused.into()));
+    }
+
+    #[test]
+    fn an_error_code_can_mark_a_client_error_as_temporary() {
+        let body = ureq::Body::builder().data("<Error><Code>RequestTimeout</Code></Error>");
+        let response = ureq::http::Response::builder().status(400).body(body);
+        assert!(is_outage(&crate::success(response.unwrap()).unwrap_err()));
     }
 
     #[test]

@@ -10,12 +10,25 @@ pub(crate) struct StatusError {
     pub(crate) status: StatusCode,
     /// The server's explanation; may be empty.
     pub(crate) detail: String,
+    /// S3's error code; may be empty.
+    pub(crate) code: String,
     pub(crate) retry_after: Option<Duration>,
 }
 
 impl StatusError {
     pub(crate) fn of(error: &io::Error) -> Option<&Self> {
         error.get_ref()?.downcast_ref::<Self>()
+    }
+
+    pub(crate) fn is_temporary(&self) -> bool {
+        match self.status.as_u16() {
+            // S3 reports a stalled upload and a race between two writes as client errors.
+            400 | 409 => matches!(self.code.as_str(), "RequestTimeout" | "OperationAborted"),
+            // Not implemented, unsupported HTTP version, and full.
+            501 | 505 | 507 => false,
+            408 | 429 | 500.. => true,
+            _ => false,
+        }
     }
 }
 

@@ -25,7 +25,7 @@ pub enum Error {
     /// The repository's storage has no space left.
     #[error("the repository is full: {0}")]
     Full(String),
-    /// The repository's storage failed or refused a request.
+    /// The repository's storage failed, and may work again later.
     #[error("cannot access the repository: {0}")]
     Unreachable(String),
     /// Another process has a conflicting lock.
@@ -37,6 +37,9 @@ pub enum Error {
     /// The local disk has no room for the files.
     #[error("{0}")]
     NoSpace(String),
+    /// Repeating the request cannot help, as after a bucket has rejected its keys.
+    #[error("cannot use the repository: {0}")]
+    Refused(String),
 }
 
 pub(crate) fn damaged(problem: impl ToString) -> Error {

@@ -54,7 +54,7 @@ impl Repository {
             .ok_or_else(|| damaged("its config file is corrupt or was replaced"))?;
         match config.version {
             2 => Ok(repository),
-            version => Err(Error::Unreachable(format!(
+            version => Err(Error::Refused(format!(
                 "it has restic's format {version}, and Prism needs format 2"
             ))),
         }

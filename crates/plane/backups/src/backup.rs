@@ -53,8 +53,7 @@ pub(crate) async fn write(
     hook: Option<&str>,
 ) -> Result<OperationOutcome, Rejection> {
     let (service, record) = (&op.service, &op.record);
-    op.set_phase("opening the repository");
-    let access = service.access(repository, record.namespace(), true).await?;
+    let access = op.open_repository(repository, true).await?;
     let cluster = service
         .control
         .read(State::cluster)

@@ -3,11 +3,18 @@
 use std::sync::Arc;
 
 use prism_gateway::backups::OperationProgress;
-use prism_protocol::data_tasks::{DataOutcome, DataPhase, DataProgress, DataTaskSpec};
+use prism_protocol::data_tasks::child::BUCKET_OUTAGE_LIMIT;
+use prism_protocol::data_tasks::{
+    DataOutcome, DataPhase, DataProgress, DataTaskSpec, RepositoryAccess,
+};
 use prism_state::OperationRecord;
-use prism_types::{NodeId, Rejection};
+use prism_types::{Backoff, Name, NodeId, Rejection};
+use tokio::time::{Instant, sleep};
 
 use crate::Backups;
+use crate::repository::is_bucket_outage;
+
+const OPEN_BACKOFF: Backoff = Backoff::from_millis(500, 10_000);
 
 pub(crate) struct Operation {
     pub service: Arc<Backups>,
@@ -39,6 +46,34 @@ impl Operation {
             .progress
             .lock()
             .insert(self.record.id, progress);
+    }
+
+    /// Opens the repository's part for the operation's namespace, and waits out a bucket's outage.
+    pub async fn open_repository(
+        &self,
+        name: &Name,
+        create: bool,
+    ) -> Result<RepositoryAccess, Rejection> {
+        self.set_phase("opening the repository");
+        let session = self.service.session(name).await?;
+        let (started, mut retries) = (Instant::now(), 0);
+        loop {
+            match self
+                .service
+                .access(name, self.record.namespace(), create)
+                .await
+            {
+                Err(error)
+                    if is_bucket_outage(&session.record.location, &error)
+                        && started.elapsed() < BUCKET_OUTAGE_LIMIT =>
+                {
+                    self.set_phase("waiting for the bucket");
+                    sleep(OPEN_BACKOFF.delay(retries)).await;
+                    retries += 1;
+                }
+                result => return result,
+            }
+        }
     }
 
     /// Runs a data task to its end, and reports its progress.

@@ -34,6 +34,12 @@ fn redacted(text: &str) -> RedactedBytes {
     RedactedBytes(bytes::Bytes::copy_from_slice(text.as_bytes()))
 }
 
+/// Whether opening a repository failed because its bucket is unavailable.
+pub(crate) fn is_bucket_outage(location: &RepositoryLocation, error: &Rejection) -> bool {
+    matches!(location, RepositoryLocation::Bucket(_))
+        && (error.reason == Reason::Timeout || error.reason == Reason::Lost && error.retryable)
+}
+
 /// Opens or creates the cluster's part, which verifies the location and the passphrase.
 pub(crate) async fn prepare(
     service: &Backups,
@@ -66,7 +72,12 @@ pub(crate) async fn prepare(
     let location = service.control.read(parse).await?;
     let access = service.passphrase_access(&location, &credentials).await?;
     let creating = CREATING.lock().await;
-    let key = service.unlock(access.clone(), true).await?;
+    let unlocked = service.unlock(access.clone(), true).await;
+    // The client would retry in silence for minutes, and the likely cause is a mistyped address.
+    let key = unlocked.map_err(|error| match is_bucket_outage(&location, &error) {
+        true => Rejection::new(Reason::WrongState, error.message),
+        false => error,
+    })?;
     *service.verified.lock() = Some((access, key));
     drop(creating);
     let (namespace, secret) = RepositoryRecord::secret(name);

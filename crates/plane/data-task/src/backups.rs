@@ -3,7 +3,6 @@
 use std::os::unix::net::UnixStream;
 use std::time::UNIX_EPOCH;
 
-use prism_content::{Bucket, BucketOptions};
 use prism_file_tree::OwnerMap;
 use prism_protocol::data_tasks::child::TaskPlan;
 use prism_protocol::data_tasks::{
@@ -113,7 +112,7 @@ fn open_storage(
 ) -> Result<(Storage, Storage), NodeError> {
     let root = match (&access.location, &plan.repository) {
         (RepositoryLocation::Bucket(url, settings), _) => {
-            Storage::bucket(open_bucket(url, settings)?)
+            Storage::bucket(crate::bucket::open(plan, url, settings)?)
         }
         (_, Some(dir)) => Storage::directory(dir),
         (_, None) if access.namespace.is_some() => {
@@ -124,24 +123,6 @@ fn open_storage(
     };
     let part = root.child(&part_path(access.namespace.as_ref()));
     Ok((root, part))
-}
-
-/// A repository without its own keys uses the node's environment for the missing settings.
-fn open_bucket(url: &str, settings: &[(String, RedactedBytes)]) -> Result<Bucket, NodeError> {
-    let setting = |name: &str| {
-        let (_, value) = settings.iter().find(|(key, _)| key == name)?;
-        Some(String::from_utf8_lossy(&value.0).into_owned())
-    };
-    let has_keys = setting("AWS_ACCESS_KEY_ID").is_some();
-    let variable = |name: &str| {
-        setting(name).or_else(|| {
-            std::env::var(name)
-                .ok()
-                .filter(|it| !has_keys && !it.is_empty())
-        })
-    };
-    Bucket::with_variables(url, &BucketOptions::default(), &variable)
-        .map_err(|why| Rejection::new(Reason::Invalid, format!("cannot use the bucket: {why}")))
 }
 
 fn sources(plan: &TaskPlan, request: &BackupRequest) -> Result<Vec<Source>, NodeError> {
@@ -199,6 +180,7 @@ fn rejection(error: Error) -> NodeError {
         Error::Damaged(_) => Rejection::new(Reason::Invalid, message),
         Error::Full(_) | Error::NoSpace(_) => Rejection::new(Reason::Pressure, message),
         Error::Unreachable(_) => Rejection::retryable(Reason::Lost, message),
+        Error::Refused(_) => Rejection::new(Reason::WrongState, message),
         Error::Locked(_) => Rejection::retryable(Reason::WrongState, message),
         Error::Files(_) => Rejection::new(Reason::Internal, message),
     }

@@ -7,6 +7,7 @@
 
 mod archives;
 mod backups;
+mod bucket;
 mod link;
 mod plain_files;
 mod transfer;

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-use prism_content::{Bucket, Registries};
+use prism_content::{Bucket, BucketConfig, Registries};
 use prism_network::EgressProxy;
 use prism_types::{BucketState, Bytes, Labels, MilliGpu, Name, NodeOffers, VolumeAccess, offer};
 
@@ -30,6 +30,8 @@ pub struct OfferConfig {
     pub max_image_size: Bytes,
     /// The bucket that outputs are uploaded to.
     pub bucket: Option<Bucket>,
+    /// The settings of that bucket, which also apply to repositories without their own keys.
+    pub bucket_config: BucketConfig,
 }
 
 impl OfferConfig {
@@ -53,6 +55,7 @@ impl Default for OfferConfig {
             image_cache: Bytes(10 << 30),
             max_image_size: prism_content::DEFAULT_MAX_IMAGE_SIZE,
             bucket: None,
+            bucket_config: BucketConfig::default(),
         }
     }
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::{DataOutcome, DataProgress, DataTaskSpec};
-use crate::NodeError;
+use crate::{NodeError, RedactedBytes};
 
 /// The only argument of a data task's process.
 pub const COMMAND: &str = "data-task";
@@ -18,6 +18,9 @@ pub static HAS_COMMAND: AtomicBool = AtomicBool::new(false);
 
 /// A capture fails if it needs its writers frozen for longer than this.
 pub const FREEZE_LIMIT: Duration = Duration::from_secs(30);
+
+/// How long a backup or restore waits for an unavailable bucket.
+pub const BUCKET_OUTAGE_LIMIT: Duration = Duration::from_mins(10);
 
 /// The files beside a volume's `data` that record which uploads it has received.
 pub const SIDE_FILES: [&str; 3] = ["synced", "syncing", "modes"];
@@ -35,6 +38,8 @@ pub struct TaskPlan {
     pub staging: Option<PathBuf>,
     /// The repository's directory, if it is on this node.
     pub repository: Option<PathBuf>,
+    /// The node's bucket settings by variable name, if the repository is in a bucket.
+    pub bucket_settings: Vec<(String, RedactedBytes)>,
 }
 
 /// The directories of one source.

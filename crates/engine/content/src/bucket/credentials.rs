@@ -8,6 +8,7 @@ use rusty_s3::Credentials;
 
 use super::endpoint::CredentialEndpoint;
 use super::profile::Profile;
+use crate::error::invalid;
 
 pub(super) const DOCUMENT_MAX: u64 = 64 << 10;
 /// The renewal interval for credentials without an expiry time.
@@ -45,10 +46,9 @@ fn parse_document(bytes: &[u8]) -> io::Result<IssuedCredentials> {
     };
     let (key, secret) = field("AccessKeyId")
         .zip(field("SecretAccessKey"))
-        .ok_or_else(|| io::Error::other("expected JSON with AccessKeyId and SecretAccessKey"))?;
+        .ok_or_else(|| invalid("expected JSON with AccessKeyId and SecretAccessKey"))?;
     let expires = field("Expiration").map(|text| {
-        super::parse_time(&text)
-            .ok_or_else(|| io::Error::other("Expiration is not an RFC 3339 time"))
+        super::parse_time(&text).ok_or_else(|| invalid("Expiration is not an RFC 3339 time"))
     });
     Ok(IssuedCredentials {
         keys: access_keys(
@@ -61,7 +61,8 @@ fn parse_document(bytes: &[u8]) -> io::Result<IssuedCredentials> {
 }
 
 impl CredentialSource {
-    fn fetch(&self) -> Result<IssuedCredentials, String> {
+    /// The error's kind tells an endpoint's outage from a mistake in the settings.
+    fn fetch(&self) -> io::Result<IssuedCredentials> {
         let (origin, document) = match self {
             Self::Fixed(keys) => {
                 return Ok(IssuedCredentials {
@@ -69,13 +70,22 @@ impl CredentialSource {
                     expires: None,
                 });
             }
-            Self::Profile(profile) => return profile.source()?.fetch(),
-            Self::Process(command) => ("credential_process", super::process::run(command)),
+            Self::Profile(profile) => return profile.source().map_err(invalid)?.fetch(),
+            Self::Process(command) => {
+                let output = super::process::run(command);
+                (
+                    "credential_process",
+                    output.map_err(|e| invalid(e.to_string())),
+                )
+            }
             Self::Endpoint(endpoint) => ("--bucket-credentials-url", endpoint.fetch()),
         };
         document
             .and_then(|bytes| parse_document(&bytes))
-            .map_err(|e| format!("{origin}: {e}"))
+            .map_err(|e| match prism_http::is_outage(&e) {
+                true => io::Error::other(format!("{origin}: {e}")),
+                false => invalid(format!("{origin}: {e}")),
+            })
     }
 }
 
@@ -118,7 +128,7 @@ impl CredentialCache {
             }
             (Err(why), None) => {
                 let message = format!("cannot get credentials for the bucket: {why}");
-                return Err(io::Error::other(message));
+                return Err(io::Error::new(why.kind(), message));
             }
         };
         let wait = issued

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::time::SystemTime;
 
 use prism_fs::{AtomicWrite, Durability};
-use prism_http::{self as http, retrying};
+use prism_http as http;
 use prism_spec::limits::TREE_FILES_MAX;
 use prism_types::Bytes;
 use rusty_s3::S3Action;
@@ -71,7 +71,7 @@ impl Bucket {
     pub fn get(&self, key: &str, offset: u64, length: u64) -> io::Result<Vec<u8>> {
         let last = offset.saturating_add(length.max(1) - 1);
         let range = format!("bytes={offset}-{last}");
-        retrying(|| {
+        self.retrying(|| {
             let response = self.open_object(key, Some(range.as_str()))?;
             if offset > 0 && response.status() != 206 {
                 return Err(invalid("the bucket does not support range requests"));
@@ -90,7 +90,7 @@ impl Bucket {
             .durability(Durability::Contents)
             .begin()?;
         let mut file = partial.file();
-        let (size, modified) = retrying(|| {
+        let (size, modified) = self.retrying(|| {
             let response = self.open_object(key, None)?;
             check_size(response.body().content_length().unwrap_or(0), limit)?;
             file.set_len(0)?;

@@ -7,8 +7,8 @@ use prism_http as http;
 use ureq::RequestBuilder;
 use url::Url;
 
+use super::config::BucketConfig;
 use super::credentials::DOCUMENT_MAX;
-use super::settings::Variables;
 
 /// A URL under this path uses the instance metadata protocol, version 2.
 const ROLES_PATH: &str = "/latest/meta-data/iam/security-credentials";
@@ -36,14 +36,14 @@ fn read(sent: Result<http::Response, ureq::Error>) -> io::Result<Vec<u8>> {
 }
 
 impl CredentialEndpoint {
-    pub(super) fn new(url: &str, variable: Variables<'_>) -> Result<Self, String> {
+    pub(super) fn new(url: &str, config: &BucketConfig) -> Result<Self, String> {
         let url = Url::parse(url)
             .ok()
             .filter(|url| matches!(url.scheme(), "http" | "https"));
         Ok(Self {
             url: url.ok_or("--bucket-credentials-url must be an http:// or https:// URL")?,
-            token: variable("AWS_CONTAINER_AUTHORIZATION_TOKEN"),
-            token_file: variable("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"),
+            token: config.get("AWS_CONTAINER_AUTHORIZATION_TOKEN"),
+            token_file: config.get("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"),
         })
     }
 
@@ -54,7 +54,8 @@ impl CredentialEndpoint {
         }
         // The platform rotates this file.
         let from_file = self.token_file.as_ref().map(|path| {
-            std::fs::read_to_string(path).map_err(|e| io::Error::other(format!("{path}: {e}")))
+            std::fs::read_to_string(path)
+                .map_err(|e| io::Error::new(e.kind(), format!("{path}: {e}")))
         });
         let mut request = without_proxy(agent.get(self.url.as_str()));
         if let Some(token) = from_file.transpose()?.or_else(|| self.token.clone()) {

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{ErrorKind, Read};
 
+use super::config::BucketConfig;
 use super::credentials::{CredentialSource, access_keys};
-use super::settings::Variables;
 
 const FILE_MAX: u64 = 4 << 20;
 
@@ -67,10 +67,13 @@ fn section(text: &str, wanted: &str) -> ProfileValues {
 }
 
 impl Profile {
-    pub(super) fn new(name: &str, variable: Variables<'_>) -> Self {
-        let home = variable("HOME").unwrap_or_default();
-        let path =
-            |key: &str, file: &str| variable(key).unwrap_or_else(|| format!("{home}/.aws/{file}"));
+    pub(super) fn new(name: &str, config: &BucketConfig) -> Self {
+        let home = config.get("HOME").unwrap_or_default();
+        let path = |key: &str, file: &str| {
+            config
+                .get(key)
+                .unwrap_or_else(|| format!("{home}/.aws/{file}"))
+        };
         Self {
             name: name.to_owned(),
             config: path("AWS_CONFIG_FILE", "config"),

@@ -7,44 +7,30 @@ use rusty_s3::UrlStyle;
 use url::Url;
 
 use super::Bucket;
+use super::config::{ADDRESSING, BucketConfig, CREDENTIALS_URL, PROFILE};
 use super::credentials::{CredentialCache, CredentialSource, access_keys};
 use super::endpoint::CredentialEndpoint;
 use super::profile::{Profile, ProfileValues};
 
-/// Looks up an environment variable.
-pub(super) type Variables<'a> = &'a dyn Fn(&str) -> Option<String>;
-
-/// Optional settings of a bucket.
-#[derive(Clone, Debug, Default)]
-pub struct BucketOptions {
-    /// `path` or `virtual`.
-    pub addressing: Option<String>,
-    /// A profile in the AWS configuration files.
-    pub profile: Option<String>,
-    /// The URL of a credential endpoint. Without it, no endpoint is contacted.
-    pub credentials_url: Option<String>,
-}
-
 /// Returns the source, and the profile's settings if a profile applies.
-fn credential_source(
-    options: &BucketOptions,
-    variable: Variables<'_>,
-) -> Result<(CredentialSource, ProfileValues), String> {
-    let name = options.profile.clone().or_else(|| variable("AWS_PROFILE"));
-    let profile = Profile::new(name.as_deref().unwrap_or("default"), variable);
-    if let Some(url) = &options.credentials_url {
-        let endpoint = CredentialEndpoint::new(url, variable)?;
+fn credential_source(config: &BucketConfig) -> Result<(CredentialSource, ProfileValues), String> {
+    let name = config.get(PROFILE).or_else(|| config.get("AWS_PROFILE"));
+    let profile = Profile::new(name.as_deref().unwrap_or("default"), config);
+    if let Some(url) = config.get(CREDENTIALS_URL) {
+        let endpoint = CredentialEndpoint::new(&url, config)?;
         let values = name.map(|_| profile.read()).transpose()?;
         return Ok((
             CredentialSource::Endpoint(endpoint),
             values.unwrap_or_default(),
         ));
     }
-    if options.profile.is_none()
-        && let Some(key) = variable("AWS_ACCESS_KEY_ID")
+    if config.get(PROFILE).is_none()
+        && let Some(key) = config.get("AWS_ACCESS_KEY_ID")
     {
-        let secret = variable("AWS_SECRET_ACCESS_KEY").ok_or("AWS_SECRET_ACCESS_KEY is not set")?;
-        let keys = access_keys(key, secret, variable("AWS_SESSION_TOKEN"));
+        let secret = config
+            .get("AWS_SECRET_ACCESS_KEY")
+            .ok_or("AWS_SECRET_ACCESS_KEY is not set")?;
+        let keys = access_keys(key, secret, config.get("AWS_SESSION_TOKEN"));
         return Ok((CredentialSource::Fixed(keys), ProfileValues::new()));
     }
     profile.source().map_err(|why| match name {
@@ -77,29 +63,12 @@ impl Bucket {
     ///
     /// # Errors
     /// If a setting is invalid or there is no source of credentials.
-    pub fn new(text: &str, options: &BucketOptions) -> Result<Self, String> {
-        let variable = |name: &str| {
-            std::env::var(name)
-                .ok()
-                .filter(|value| !value.trim().is_empty())
-        };
-        Self::with_variables(text, options, &variable)
-    }
-
-    /// Like [`Self::new`], with the `AWS_*` variables from `variable` instead of the environment.
-    ///
-    /// # Errors
-    /// If the URL or a setting is invalid.
-    pub fn with_variables(
-        text: &str,
-        options: &BucketOptions,
-        variable: Variables<'_>,
-    ) -> Result<Self, String> {
-        let (source, profile) = credential_source(options, variable)?;
+    pub fn new(text: &str, config: &BucketConfig) -> Result<Self, String> {
+        let (source, profile) = credential_source(config)?;
         let setting = |names: [&str; 2], key: &str| {
             names
                 .into_iter()
-                .find_map(variable)
+                .find_map(|name| config.get(name))
                 .or_else(|| profile.get(key).cloned())
         };
         let region = setting(["AWS_REGION", "AWS_DEFAULT_REGION"], "region")
@@ -122,11 +91,10 @@ impl Bucket {
         url.set_query(None);
         url.set_fragment(None);
         url.set_path("");
-        let addressing = options
-            .addressing
-            .as_ref()
-            .or(profile.get("s3.addressing_style"));
-        let style = match addressing.map(String::as_str) {
+        let addressing = config
+            .get(ADDRESSING)
+            .or_else(|| profile.get("s3.addressing_style").cloned());
+        let style = match addressing.as_deref() {
             None | Some("path" | "auto") => UrlStyle::Path,
             Some("virtual") if url.domain().is_some() => UrlStyle::VirtualHost,
             Some("virtual") => {
@@ -139,7 +107,8 @@ impl Bucket {
             }
         };
         let bucket = rusty_s3::Bucket::new(url, style, name, region).map_err(|_| wrong())?;
-        let checksums = variable("AWS_REQUEST_CHECKSUM_CALCULATION")
+        let checksums = config
+            .get("AWS_REQUEST_CHECKSUM_CALCULATION")
             .or_else(|| profile.get("request_checksum_calculation").cloned());
         let mut bucket = Self {
             sends_checksums: checksums
@@ -148,6 +117,7 @@ impl Bucket {
             bucket,
             prefix,
             legacy: None,
+            outage: None,
             credentials: Arc::new(CredentialCache::new(source)),
         };
         if encoded_prefix != bucket.prefix {

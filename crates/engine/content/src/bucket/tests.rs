@@ -5,9 +5,11 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use tempfile::TempDir;
 
-use super::{Bucket, BucketOptions};
+use super::{Bucket, BucketConfig};
 
 const KEYS: &str = "aws_access_key_id = first\naws_secret_access_key = secret\n";
+const KEY_VARIABLES: [(&str, &str); 2] =
+    [("AWS_ACCESS_KEY_ID", "a"), ("AWS_SECRET_ACCESS_KEY", "b")];
 
 fn home(config: impl AsRef<[u8]>) -> TempDir {
     let home = tempfile::tempdir().unwrap();
@@ -16,15 +18,14 @@ fn home(config: impl AsRef<[u8]>) -> TempDir {
     home
 }
 
+fn config(variables: &[(&str, &str)]) -> BucketConfig {
+    let owned = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
+    variables.iter().map(owned).collect()
+}
+
 fn open(home: &TempDir, variables: &[(&str, &str)]) -> Result<Bucket, String> {
-    let variable = |name: &str| match name {
-        "HOME" => Some(home.path().display().to_string()),
-        _ => variables
-            .iter()
-            .find(|pair| pair.0 == name)
-            .map(|pair| pair.1.to_owned()),
-    };
-    Bucket::with_variables("s3://data/team", &BucketOptions::default(), &variable)
+    let home = [("HOME", home.path().to_str().unwrap())];
+    Bucket::new("s3://data/team", &config(&[&home, variables].concat()))
 }
 
 fn key_at(bucket: &Bucket, seconds: u64) -> Option<String> {
@@ -60,11 +61,7 @@ fn a_named_profile_is_read_despite_a_bom_and_crlf() {
 #[test]
 fn keys_in_the_environment_override_the_whole_profile() {
     let home = home(format!("[default]\nregion = north\n{KEYS}"));
-    let bucket = open(
-        &home,
-        &[("AWS_ACCESS_KEY_ID", "a"), ("AWS_SECRET_ACCESS_KEY", "b")],
-    )
-    .unwrap();
+    let bucket = open(&home, &KEY_VARIABLES).unwrap();
     assert_eq!(bucket.bucket.region(), "us-east-1");
     assert_eq!(key_at(&bucket, 0).unwrap(), "a");
 }
@@ -130,7 +127,6 @@ fn a_key_cannot_leave_its_directory() {
 
 #[test]
 fn a_prefix_is_encoded_once() {
-    let variable = |name: &str| name.contains("ACCESS_KEY").then(|| "key".to_owned());
     for (url, path, legacy) in [
         ("s3://data", "/data/", None),
         ("s3://data/team/", "/data/team/", None),
@@ -148,7 +144,7 @@ fn a_prefix_is_encoded_once() {
             Some("a%20b/"),
         ),
     ] {
-        let bucket = Bucket::with_variables(url, &BucketOptions::default(), &variable).unwrap();
+        let bucket = Bucket::new(url, &config(&KEY_VARIABLES)).unwrap();
         assert!(bucket.location().ends_with(path), "{}", bucket.location());
         assert_eq!(
             bucket.legacy.as_ref().map(|old| old.prefix.as_str()),
@@ -164,4 +160,36 @@ fn a_checksum_covers_only_its_range() {
     let checksum = |length| super::checksum::range_checksum(file.as_file(), 2, length).unwrap();
     assert_eq!(checksum(9), "y/Q5Jg==");
     assert_eq!(checksum(0), "AAAAAA==");
+}
+
+#[test]
+fn a_repository_without_keys_uses_the_nodes_profile_and_its_own_region() {
+    let home = home(format!("[profile lab]\n{KEYS}"));
+    let node = config(&[
+        ("HOME", home.path().to_str().unwrap()),
+        ("PRISM_BUCKET_PROFILE", "lab"),
+        ("AWS_REGION", "north"),
+    ]);
+    let own = config(&[("AWS_DEFAULT_REGION", "south")]);
+    let bucket = Bucket::new("s3://data", &own.or_node(node)).unwrap();
+    assert_eq!(bucket.bucket.region(), "south");
+    assert_eq!(key_at(&bucket, 0).unwrap(), "first");
+}
+
+#[test]
+fn a_repository_with_keys_takes_nothing_from_the_node() {
+    let node = config(&[
+        ("PRISM_BUCKET_PROFILE", "lab"),
+        ("AWS_ENDPOINT_URL", "https://s3.example"),
+    ]);
+    let bucket = Bucket::new("s3://data", &config(&KEY_VARIABLES).or_node(node)).unwrap();
+    assert!(!bucket.location().contains("s3.example"));
+    assert_eq!(key_at(&bucket, 0).unwrap(), "a");
+}
+
+#[test]
+fn a_failing_credential_process_is_not_an_outage() {
+    let bucket = open(&home("[default]\ncredential_process = false"), &[]).unwrap();
+    let error = bucket.credentials.get(UNIX_EPOCH, None).unwrap_err();
+    assert!(!prism_http::is_outage(&error), "{error}");
 }

@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
 use std::path::Path;
 
-use prism_http::{self as http, retrying};
+use prism_http as http;
 use rusty_s3::actions::CreateMultipartUpload;
 use rusty_s3::{Credentials, S3Action};
 use url::Url;
@@ -76,7 +76,7 @@ impl Bucket {
             });
             return sent.map(drop);
         }
-        let created = retrying(|| {
+        let created = self.retrying(|| {
             text(self.request(|signer| {
                 let header = self.sends_checksums.then_some(ALGORITHM_HEADER);
                 let url =
@@ -110,7 +110,7 @@ impl Bucket {
             );
         }
         let body = completion_body(&parts);
-        retrying(|| {
+        self.retrying(|| {
             let response = self.request(|signer| {
                 let complete = self.bucket.complete_multipart_upload(
                     signer,
@@ -144,7 +144,7 @@ impl Bucket {
             .then(|| range_checksum(file, offset, length))
             .transpose()?;
         let header = checksum.as_deref().map(|value| (CHECKSUM_HEADER, value));
-        let response = retrying(|| {
+        let response = self.retrying(|| {
             self.request(|signer| {
                 let mut reader = file;
                 reader.seek(SeekFrom::Start(offset))?;

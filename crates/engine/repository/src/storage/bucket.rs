@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::{self, Write};
 
 use prism_content::Bucket;
-use prism_http::error_status;
+use prism_http::{error_status, is_outage};
 use rustix::fs::{MemfdFlags, memfd_create};
 
 use super::{FileStore, Listing};
@@ -14,7 +14,8 @@ fn classify(bucket: &Bucket, error: &io::Error) -> Error {
     let message = format!("{}: {error}", bucket.location());
     match error_status(error) {
         Some(507) => Error::Full(message),
-        _ => Error::Unreachable(message),
+        _ if is_outage(error) => Error::Unreachable(message),
+        _ => Error::Refused(message),
     }
 }
 

@@ -115,7 +115,7 @@ pub(crate) async fn back_up(op: &Operation) -> Result<OperationOutcome, Rejectio
         .kind
         .target_repository()
         .expect("a cluster backup has a repository");
-    service.access(repository, None, false).await?;
+    op.open_repository(repository, false).await?;
     let (node, root) = workspace(service).await?;
     let (dir, unfinished) = (root.join("current"), root.join("unfinished"));
     op.set_phase("copying the state and uploads");

@@ -29,10 +29,7 @@ pub(crate) async fn restore(op: &Operation) -> Result<OperationOutcome, Rejectio
             times.push(backup.time);
         }
         if !op.record.committed {
-            op.set_phase("opening the repository");
-            let access = service
-                .access(&key.repository, op.record.namespace(), false)
-                .await?;
+            let access = op.open_repository(&key.repository, false).await?;
             let spec =
                 DataTaskSpec::Restore(access, key.id.clone(), op.staged_copy(position).await?);
             outcome

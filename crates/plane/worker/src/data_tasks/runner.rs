@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use prism_protocol::data_tasks::child::{FREEZE_LIMIT, SourcePaths, TaskEvent, TaskPlan};
 use prism_protocol::data_tasks::{DataOutcome, DataTaskSpec, RepositoryLocation};
-use prism_protocol::{NodeError, NodeRpc};
+use prism_protocol::{NodeError, NodeRpc, RedactedBytes};
 use prism_types::{Millis, Reason, Rejection};
 use tokio::runtime::Handle;
 
@@ -56,6 +56,7 @@ fn run(
         sources: Vec::new(),
         staging: None,
         repository: local_repository(shared, &task.spec),
+        bucket_settings: bucket_settings(shared, &task.spec),
     };
     let (mut spools, mut staging) = (Vec::new(), None);
     for (index, source) in task.spec.sources().iter().enumerate() {
@@ -109,6 +110,16 @@ fn local_repository(shared: &WorkerShared, spec: &DataTaskSpec) -> Option<PathBu
         _ => return None,
     };
     Some(shared.config.data_dir.join(path))
+}
+
+fn bucket_settings(shared: &WorkerShared, spec: &DataTaskSpec) -> Vec<(String, RedactedBytes)> {
+    let Some(RepositoryLocation::Bucket(..)) = spec.repository().map(|it| &it.location) else {
+        return Vec::new();
+    };
+    let settings = shared.config.offers.bucket_config.settings();
+    settings
+        .map(|(name, value)| (name.clone(), RedactedBytes(value.clone().into())))
+        .collect()
 }
 
 fn process_error(error: io::Error) -> NodeError {

@@ -65,3 +65,47 @@ fn the_history_is_bounded() {
     }
     assert_eq!(w.state.operations().count(), 500);
 }
+
+fn backup_kind() -> OperationKind {
+    OperationKind::Backup {
+        repository: name("main"),
+        hook: None,
+    }
+}
+
+#[test]
+fn a_move_waits_for_no_backups_of_other_volumes_nor_for_a_queued_one() {
+    let mut w = world();
+    w.ok(report(0, &[DB, "default.b", "default.c"]));
+    for key in ["default.b", "default.c"] {
+        let id = queue(&mut w, backup_kind(), DataSubject::Volume(key.to_owned()));
+        w.ok(BackupCommand::Start(id));
+    }
+    queue(&mut w, backup_kind(), db());
+    let relocation = queue(&mut w, OperationKind::Move { to: None }, db());
+    assert_eq!(w.state.startable_operations(), [relocation]);
+}
+
+#[test]
+fn a_backup_that_can_start_goes_before_a_later_move() {
+    let mut w = world();
+    let backup = queue(&mut w, backup_kind(), db());
+    queue(&mut w, OperationKind::Move { to: None }, db());
+    assert_eq!(w.state.startable_operations(), [backup]);
+}
+
+#[test]
+fn only_a_scheduled_backup_gives_way_to_an_operation_that_replaces_its_data() {
+    let mut w = world();
+    let id = start_backup(&mut w);
+    let import = OperationKind::Import {
+        to: None,
+        size: None,
+        stop: false,
+    };
+    let import = queue(&mut w, import, db());
+    let mut backup = w.state.operation(id).unwrap().clone();
+    assert_eq!(w.state.operation_blocked_by(&backup).unwrap().id, import);
+    backup.automatic = false;
+    assert_eq!(w.state.operation_blocked_by(&backup), None);
+}

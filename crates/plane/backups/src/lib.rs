@@ -18,6 +18,7 @@ mod pruning;
 mod repository;
 mod runner;
 mod schedule;
+mod stall;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -14,6 +14,7 @@ use tokio::time::{Instant, sleep};
 use crate::Backups;
 use crate::repository::is_bucket_outage;
 
+pub(crate) const HOOK_PHASE: &str = "running the hook";
 const OPEN_BACKOFF: Backoff = Backoff::from_millis(500, 10_000);
 
 pub(crate) struct Operation {
@@ -33,7 +34,7 @@ impl Operation {
     pub fn report(&self, progress: DataProgress) {
         let phase = match progress.phase {
             DataPhase::Starting => "starting",
-            DataPhase::Hook => "running the hook",
+            DataPhase::Hook => HOOK_PHASE,
             DataPhase::Copying | DataPhase::Waiting => "copying",
             DataPhase::Finishing => "copying the last changes",
         };

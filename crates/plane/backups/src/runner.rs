@@ -13,7 +13,7 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::{Backups, Operation, POLL_INTERVAL, archive, backup, cluster, moves};
+use crate::{Backups, Operation, POLL_INTERVAL, archive, backup, cluster, moves, stall};
 
 /// Ends an operation that may itself be the reason why leaders fail.
 const ATTEMPTS_MAX: u32 = 5;
@@ -130,6 +130,13 @@ async fn attempt(
     }
     op.set_phase("starting");
     let work = AssertUnwindSafe(dispatch(op)).catch_unwind();
+    let work = async {
+        tokio::select! {
+            biased;
+            result = work => result,
+            error = stall::wait_until_blocking(op) => Ok(Err(error)),
+        }
+    };
     match cancel.run_until_cancelled(work).await {
         Some(Ok(result)) => result,
         Some(Err(_)) => Err(Rejection::new(

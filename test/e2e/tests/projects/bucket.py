@@ -44,6 +44,10 @@ class Handler(BaseHTTPRequestHandler):
         if self.command == "PUT":
             if Path("read-only").exists():
                 return 403, b""
+            if "/data/" in path and Path("outage").exists():
+                with open("failed-uploads", "a") as log:
+                    print(path, file=log)
+                return 500, b""
             file.parent.mkdir(parents=True, exist_ok=True)
             file.write_bytes(body)
             return 200, b""

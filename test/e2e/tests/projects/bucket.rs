@@ -68,3 +68,34 @@ fn a_failed_snapshot_upload_causes_a_warning() {
 prismctl sandbox snapshot box 2> said; grep 'warning: .*only on its node' said"#,
     );
 }
+
+/// A volume `notes` on the node `first`, and a repository that has no keys of its own.
+const REPOSITORY: &str = r#"server; echo 'a long passphrase' > key
+add() { prismctl repository add main "$1" --passphrase-file key; }
+add $url/bucket/backups; tar -c key | prismctl volume import notes -
+"#;
+
+#[test]
+fn a_backup_uses_the_nodes_credentials_and_fails_at_once_if_refused() {
+    bash(&format!(
+        "{REPOSITORY}{}",
+        r#"prismctl volume backup notes; touch ~/read-only
+fails 403 prismctl volume backup notes
+fails 403 add $url/bucket/other"#
+    ));
+}
+
+#[test]
+#[long]
+fn a_backup_outlasts_an_outage_but_does_not_block_a_move() {
+    bash(&format!(
+        "{REPOSITORY}{}",
+        r#"has_failed() { [ "$(wc -l < ~/failed-uploads)" -ge $1 ]; }
+touch ~/outage; prismctl volume backup notes & backup=$!
+soon has_failed 7; rm ~/outage; wait $backup
+
+worker far; date > new; tar -c new | prismctl volume import notes -
+rm ~/failed-uploads; touch ~/outage; fails 'stopped for the move' prismctl volume backup notes & backup=$!
+soon has_failed 1; prismctl volume move notes --to far; wait $backup"#
+    ));
+}

@@ -147,7 +147,7 @@ fn unreachable_or_foreign_server_errors() {
         place.ctl(&["info", "--api", "http://127.0.0.1:9"]),
         4,
         "error: cannot reach the server at http://127.0.0.1:PORT: Connection refused; nothing was sent\n  \
-         next: restart the server, for example with `prismd --bootstrap`, or select another with --api or --context\n  \
+         next: restart the server with its usual settings, or select another with --api or --context\n  \
          more: prismctl explain PRISM-C003",
     );
     let lost = fake_server(b"");

@@ -161,6 +161,8 @@ pub use workload_metrics::{METRICS_WINDOWS, MetricsPoint, WorkloadMetrics};
 pub const PREFIX: &str = "/api/v1";
 /// A response header that warns of a risk to data although the request succeeded. It can repeat.
 pub const WARNING_HEADER: &str = "x-prism-warning";
+/// A request with this header gets it back with the URLs of all servers, separated by spaces.
+pub const SERVERS_HEADER: &str = "x-prism-servers";
 /// Maximum size of an ordinary request body in bytes.
 pub const BODY_MAX: usize = 1 << 20;
 /// Maximum size of a submission or file upload in bytes.

@@ -61,6 +61,9 @@ pub struct NodeOffers {
     /// The ports that were in use on the host when the leader last asked, before an allocation.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub host_ports: BTreeSet<u16>,
+    /// The URL on which a server's API listens. The legacy formats drop it too.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub api: Option<String>,
 }
 
 /// The health and capabilities of one driver on a node.
@@ -110,6 +113,7 @@ impl Default for NodeOffers {
             rights: crate::Rights::NONE,
             reserved_ports: BTreeSet::new(),
             host_ports: BTreeSet::new(),
+            api: None,
         }
     }
 }

@@ -108,10 +108,10 @@ pub struct NodeConfig {
 impl NodeConfig {
     /// A copy with the address that the API has bound.
     pub(crate) fn with_api(&self, api: SocketAddr) -> Box<Self> {
-        Box::new(Self {
-            api,
-            ..self.clone()
-        })
+        let scheme = if self.api_tls { "https" } else { "http" };
+        let mut bound = Box::new(self.clone());
+        (bound.api, bound.offers.api) = (api, Some(format!("{scheme}://{api}")));
+        bound
     }
 
     /// Whether a listener needs the API certificate.

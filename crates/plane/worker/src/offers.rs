@@ -32,6 +32,8 @@ pub struct OfferConfig {
     pub bucket: Option<Bucket>,
     /// The settings of that bucket, which also apply to repositories without their own keys.
     pub bucket_config: BucketConfig,
+    /// On a server, the URL on which its API listens.
+    pub api: Option<String>,
 }
 
 impl OfferConfig {
@@ -56,6 +58,7 @@ impl Default for OfferConfig {
             max_image_size: prism_content::DEFAULT_MAX_IMAGE_SIZE,
             bucket: None,
             bucket_config: BucketConfig::default(),
+            api: None,
         }
     }
 }
@@ -94,6 +97,7 @@ pub(crate) fn current(shared: &WorkerShared) -> NodeOffers {
         storage: shared.storage.current(),
         reserved_ports: shared.config.reserved_ports.iter().copied().collect(),
         host_ports,
+        api: shared.config.offers.api.clone(),
         // The full set is reported as `allow_plain`, which every format can store.
         rights: Some(shared.config.rights)
             .filter(|it| !it.covers(prism_types::Rights::NODE))

@@ -44,6 +44,7 @@ Exit codes:
 
 Files and environment:
   $XDG_CONFIG_HOME/prism/contexts.toml   saved cluster connections
+  $XDG_CONFIG_HOME/prism/servers         servers learned by each context
   $XDG_STATE_HOME/prism/run              data of local runs
   PRISM_API PRISM_TOKEN PRISM_CONTEXT PRISM_NAMESPACE PRISM_TIMEOUT PRISM_OUTPUT
   PRISM_PIN PRISM_CA   verify an HTTPS server by key pin or CA file

@@ -19,6 +19,7 @@ mod impact;
 mod input;
 mod json_arg;
 mod kinds;
+mod known_servers;
 mod lints;
 mod listing;
 mod local;

@@ -100,13 +100,11 @@ impl Server {
             }
         }
         let token = target.token.as_deref();
-        let client = Client::with_tls(&target.api, token, timeout, &security)?;
-        let client = client.with_notices(|notice| {
-            use std::io::Write;
-            let line = format!("{}\n", crate::output::text::escape(notice));
-            // Standard error may be closed.
-            let _ = crate::stdio::stderr().write_all(line.as_bytes());
-        });
+        let mut client =
+            Client::with_tls(&target.api, token, timeout, &security)?.with_notices(print_notice);
+        if let Some(failover) = crate::known_servers::failover(target, print_notice) {
+            client = client.with_failover(failover);
+        }
         let client = client.in_namespace(target.namespace.as_ref().map(prism_types::Name::as_str));
         Ok(Self {
             client,
@@ -202,7 +200,7 @@ impl Server {
         &self.client
     }
 
-    /// The server's address.
+    /// The address of the server in use.
     pub fn address(&self) -> &str {
         self.client.address()
     }
@@ -382,6 +380,12 @@ impl Server {
     }
 }
 
+fn print_notice(notice: &str) {
+    let line = format!("{}\n", crate::output::text::escape(notice));
+    // Standard error may be closed.
+    let _ = crate::stdio::stderr().write_all(line.as_bytes());
+}
+
 /// Advice for a missing permission or a reached limit. Other refusals name their remedy in the message.
 fn refusal_advice(failure: &Failure) -> Option<&'static str> {
     if failure.has_cause(FailureCause::TokenRestricted) {
@@ -452,6 +456,8 @@ impl From<ClientError> for Failure {
                     None => failure.next("try again; the request is safe to repeat"),
                 }
             }
+            ClientError::Disconnected { .. } => Self::new(Exit::Unreachable, Fault::ResponseLost, e.to_string())
+                .next("the command may still be running; check it once a server is back"),
             ClientError::UntrustedServer { address, why } => Self::new(
                 Exit::Unreachable,
                 Fault::ServerKey,

@@ -23,9 +23,9 @@ pub fn local_node_hint() -> Option<String> {
         return Some(running);
     }
     if std::fs::File::open(data_dir.join("token")).is_ok() && !backend::is_running(&data_dir) {
-        let start = start_command("prismd --bootstrap", true);
+        let how = how_to_restart(true);
         return Some(format!(
-            "the server with data in {} is stopped: start it, for example with `{start}`",
+            "the server with data in {} is stopped: start it {how}",
             data_dir.display()
         ));
     }
@@ -98,6 +98,14 @@ pub fn start_command(fallback: &'static str, user_service: bool) -> &'static str
     }
 }
 
+/// Never suggests `--bootstrap`, which on a new or wiped disk would create a second, empty cluster.
+fn how_to_restart(user_service: bool) -> String {
+    match start_command("", user_service) {
+        "" => "with its usual settings".to_owned(),
+        command => format!("with `{command}`"),
+    }
+}
+
 /// Returns the `systemctl` scope flag of the service that would listen at `address`.
 pub fn service_scope(address: &str) -> Option<&'static str> {
     let is_root = rustix::process::geteuid().is_root();
@@ -131,14 +139,12 @@ pub fn restart_hint(address: &str) -> String {
         return "this machine is a worker: run the command on its server, or select a server with --api or --context".to_owned();
     }
     let has_own = server_data_dir().is_some_and(|data| data.exists());
-    let start = start_command("prismd --bootstrap", has_own && !address.ends_with(":8008"));
+    let how = how_to_restart(has_own && !address.ends_with(":8008"));
     let doctor_hint = match has_service() {
         true => "; if it does not start, run `prismctl doctor`",
         false => "",
     };
-    format!(
-        "restart the server, for example with `{start}`, or select another with --api or --context{doctor_hint}"
-    )
+    format!("restart the server {how}, or select another with --api or --context{doctor_hint}")
 }
 
 fn is_worker(data: &std::path::Path) -> bool {

@@ -99,6 +99,8 @@ pub struct Target {
     pub tls: TlsSettings,
     /// Whether the user selected this server explicitly. Otherwise it comes from the current context.
     pub explicit: bool,
+    /// Whether the cluster's other servers may be used. An address given with `--api` is used alone.
+    pub fails_over: bool,
 }
 
 impl Target {
@@ -225,6 +227,7 @@ impl Globals {
             namespace_is_explicit: namespace.is_some(),
             namespace: namespace.or_else(|| matching.and_then(|(_, c)| c.namespace.clone())),
             explicit: explicit_api.is_some() || self.context.is_some(),
+            fails_over: explicit_api.is_none(),
             tls: matching.map(|(_, c)| c.tls_settings()).unwrap_or_default(),
             api,
         }))

@@ -35,6 +35,14 @@ pub enum ClientError {
         /// The request's idempotency key, if any.
         key: Option<String>,
     },
+    /// No server answers any more, so an open session has ended.
+    #[error("lost the connection to {address}, and no server has answered for 15 s: {why}")]
+    Disconnected {
+        /// The address of the server that was in use.
+        address: String,
+        /// Why each server does not answer.
+        why: String,
+    },
     /// The server's identity could not be verified.
     #[error(
         "cannot verify the identity of the server at {address}: {why}; nothing was sent to it. Either its root certificate changed or the connection is being intercepted: ask an administrator for the pin shown by prismctl ca status"
@@ -92,6 +100,7 @@ impl ClientError {
             Self::Api { body, .. } => Some(body.reason),
             Self::Unreachable { .. }
             | Self::Lost { .. }
+            | Self::Disconnected { .. }
             | Self::UntrustedServer { .. }
             | Self::ClientRejected { .. }
             | Self::Address { .. }
@@ -110,7 +119,7 @@ impl ClientError {
     pub fn is_retryable(&self) -> bool {
         match self {
             Self::Api { body, .. } => body.retryable,
-            Self::Unreachable { .. } | Self::Lost { .. } => true,
+            Self::Unreachable { .. } | Self::Lost { .. } | Self::Disconnected { .. } => true,
             Self::UntrustedServer { .. }
             | Self::ClientRejected { .. }
             | Self::Address { .. }
@@ -128,7 +137,9 @@ impl ClientError {
             | Self::ClientRejected { .. }
             | Self::Address { .. }
             | Self::Tls { .. } => Outcome::NotApplied,
-            Self::Lost { .. } | Self::Protocol { .. } => Outcome::Unknown,
+            Self::Lost { .. } | Self::Disconnected { .. } | Self::Protocol { .. } => {
+                Outcome::Unknown
+            }
         }
     }
 }

@@ -3,3 +3,4 @@
 pub use crate::legacy::{candidate_cause, error_cause, with_error_cause};
 pub use crate::target::resolve::choose_replica;
 pub use crate::transport::call::Call;
+pub use crate::transport::servers::ServerList;

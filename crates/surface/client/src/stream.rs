@@ -10,6 +10,7 @@ use prism_api::EventView;
 use prism_api::agent::{STREAM_STATE_HEADER, StreamState};
 use serde::de::DeserializeOwned;
 
+use crate::transport::{Responder, SILENT};
 use crate::{Client, Result};
 
 /// Maximum line length, in bytes.
@@ -19,6 +20,7 @@ const LINE_MAX: usize = 8 << 20;
 #[derive(Debug)]
 pub struct ByteStream {
     client: Client,
+    server: String,
     body: Incoming,
     offset: Option<u64>,
     attempt: Option<u32>,
@@ -32,7 +34,9 @@ impl ByteStream {
         let step_state =
             header(STREAM_STATE_HEADER).and_then(|text| StreamState::from_header(text.as_bytes()));
         let attempt = header("x-attempt").and_then(|text| text.parse().ok());
+        let responder = response.extensions().get::<Responder>();
         Self {
+            server: responder.map_or(client.address(), |it| &it.0).to_owned(),
             client,
             body: response.into_body(),
             offset,
@@ -61,15 +65,21 @@ impl ByteStream {
     /// # Errors
     /// When the connection is lost.
     pub async fn next(&mut self) -> Result<Option<Bytes>> {
-        while let Some(frame) = self.body.frame().await {
-            let frame = frame.map_err(|e| self.client.lost(None, e.to_string()))?;
+        loop {
+            let next = self.client.unless_silent(&self.server, self.body.frame());
+            let frame = match next.await {
+                Some(Some(Ok(frame))) => frame,
+                Some(Some(Err(e))) => return Err(self.client.lost(None, e.to_string())),
+                Some(None) => return Ok(None),
+                None => return Err(self.client.lost(None, SILENT.to_owned())),
+            };
+            self.client.record_activity();
             if let Ok(data) = frame.into_data()
                 && !data.is_empty()
             {
                 return Ok(Some(data));
             }
         }
-        Ok(None)
     }
 
     /// Reads the rest of the stream.

@@ -1,8 +1,11 @@
-//! The connection pool for one server, and buffered responses.
+//! The connection pool for one cluster, and buffered responses.
 
 mod attempt;
 pub(crate) mod call;
 mod retry;
+mod selection;
+pub(crate) mod servers;
+mod silence;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,6 +18,9 @@ use hyper::Uri;
 use hyper::header::HeaderValue;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use prism_api::ApiRequest;
+pub use servers::Failover;
+use servers::ServerList;
+use silence::LastHeard;
 
 use crate::tls::{Connector, TlsOptions};
 use crate::{ClientError, Result};
@@ -24,11 +30,18 @@ const RESPONSE_BYTES_MAX: usize = 256 << 20;
 /// Timeout for establishing a connection.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// The cause when a client abandons a silent server.
+pub(crate) const SILENT: &str = "the server stopped answering";
+
+/// The address of the server that sent a response.
+#[derive(Clone, Debug)]
+pub(crate) struct Responder(pub String);
+
 /// The extra time that reads wait during a server outage, and a callback that reports the wait.
 type OutagePolicy = (Duration, fn(&str, &ClientError));
 type Pool = hyper_util::client::legacy::Client<Connector, Full<Bytes>>;
 
-/// A client of one server. Cheap to clone; clones share connections.
+/// A client of one server, or with [`Failover`] of all servers of its cluster. Cheap to clone; clones share connections.
 #[derive(Clone, Debug)]
 pub struct Client {
     inner: Arc<Inner>,
@@ -40,7 +53,8 @@ pub struct Client {
 #[derive(Debug)]
 struct Inner {
     pool: Pool,
-    base: String,
+    servers: Arc<ServerList>,
+    last_heard: LastHeard,
     authorization: Option<HeaderValue>,
     timeout: Duration,
     /// Whether the server has ever responded. A refused connection then indicates a restart, not a wrong address.
@@ -118,7 +132,8 @@ impl Client {
             notify: |_| {},
             inner: Arc::new(Inner {
                 pool,
-                base,
+                servers: Arc::new(ServerList::new(base, None)),
+                last_heard: LastHeard::new(),
                 authorization,
                 timeout,
                 has_responded: AtomicBool::new(false),
@@ -128,30 +143,44 @@ impl Client {
         })
     }
 
+    /// Learns the cluster's servers, and uses another one when the current one fails. Call it
+    /// before the first request.
+    #[must_use]
+    pub fn with_failover(mut self, failover: Failover) -> Self {
+        let servers = ServerList::new(self.address().to_owned(), Some(failover));
+        self.inner = self.fresh_state(Arc::new(servers), self.inner.timeout);
+        self
+    }
+
     /// Returns a client with a timeout of at most `max_timeout`, which shares this client's
-    /// connections but not its state.
+    /// connections and servers but not its state.
     #[must_use]
     pub fn probe(&self, max_timeout: Duration) -> Self {
-        let inner = Inner {
-            pool: self.inner.pool.clone(),
-            base: self.inner.base.clone(),
-            authorization: self.inner.authorization.clone(),
-            timeout: self.inner.timeout.min(max_timeout),
-            has_responded: false.into(),
-            has_succeeded: false.into(),
-            changed: false.into(),
-        };
+        let timeout = self.inner.timeout.min(max_timeout);
         Self {
-            inner: Arc::new(inner),
+            inner: self.fresh_state(self.inner.servers.clone(), timeout),
             namespace: None,
             outage: None,
             notify: |_| {},
         }
     }
 
-    /// The server's address, as given.
+    fn fresh_state(&self, servers: Arc<ServerList>, timeout: Duration) -> Arc<Inner> {
+        Arc::new(Inner {
+            pool: self.inner.pool.clone(),
+            servers,
+            last_heard: LastHeard::new(),
+            authorization: self.inner.authorization.clone(),
+            timeout,
+            has_responded: false.into(),
+            has_succeeded: false.into(),
+            changed: false.into(),
+        })
+    }
+
+    /// The address of the server in use. Until a failover, it is the given one.
     pub fn address(&self) -> &str {
-        &self.inner.base
+        self.inner.servers.current()
     }
 
     /// Whether any mutating request has succeeded.
@@ -203,9 +232,11 @@ impl Client {
         self
     }
 
+    /// The error for a broken connection. The next request checks which server works.
     pub(crate) fn lost(&self, key: Option<String>, why: String) -> ClientError {
+        self.inner.servers.suspect();
         ClientError::Lost {
-            address: self.inner.base.clone(),
+            address: self.address().to_owned(),
             why,
             key,
         }
@@ -213,7 +244,7 @@ impl Client {
 
     pub(crate) fn protocol(&self, why: String) -> ClientError {
         ClientError::Protocol {
-            address: self.inner.base.clone(),
+            address: self.address().to_owned(),
             why,
         }
     }

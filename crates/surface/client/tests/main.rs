@@ -7,6 +7,7 @@ mod harness;
 mod lossy;
 
 mod client;
+mod failover;
 mod queued;
 mod unit;
 mod workloads;

@@ -7,11 +7,13 @@ use parking_lot::Mutex;
 use prism_client::{ClientError, CurrentTarget, Target};
 use prism_types::Outcome;
 use russh::ChannelId;
+use tokio::sync::SetOnce;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 /// Interval between checks that the target still runs.
 const STATUS_INTERVAL: Duration = Duration::from_secs(2);
+const REPORT_TIME: Duration = Duration::from_millis(500);
 
 pub(crate) struct Connection {
     current: CurrentTarget,
@@ -19,6 +21,8 @@ pub(crate) struct Connection {
     pub warn: fn(&str),
     /// Cancelled when the client has gone. Each channel and listener has a child token.
     pub closed: CancellationToken,
+    /// Set to the cause once no server answers.
+    pub disconnected: SetOnce<String>,
     open_channels: Mutex<HashMap<ChannelId, CancellationToken>>,
     pub channels: TaskTracker,
     pub listeners: TaskTracker,
@@ -30,6 +34,7 @@ impl Connection {
             current: CurrentTarget::new(target),
             warn,
             closed: CancellationToken::new(),
+            disconnected: SetOnce::new(),
             open_channels: Mutex::default(),
             channels: TaskTracker::new(),
             listeners: TaskTracker::new(),
@@ -74,6 +79,14 @@ impl Connection {
                 return error;
             }
         }
+    }
+
+    /// Returns once no server answers, and the sessions have had time to report that.
+    pub async fn servers_lost(&self) -> ClientError {
+        let error = self.current.get().wait_disconnected().await;
+        let _ = self.disconnected.set(error.to_string());
+        tokio::time::sleep(REPORT_TIME).await;
+        error
     }
 
     /// Stops all channels and listeners, and waits for their cleanup.

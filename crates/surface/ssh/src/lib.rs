@@ -38,7 +38,7 @@ const QUEUED_MESSAGES_MAX: usize = 1 << 18;
 /// Why a connection failed.
 #[derive(Debug)]
 pub enum ServeError {
-    /// The work has stopped, or the server no longer accepts the token.
+    /// The work has stopped, no server answers, or the token is no longer accepted.
     Target(ClientError),
     /// The SSH client violated the protocol, or has no algorithm in common with this server.
     Protocol(String),
@@ -65,11 +65,14 @@ pub async fn serve(
             Err(error) => Err(ServeError::Protocol(error.to_string())),
         },
         error = connection.target_ended() => Err(ServeError::Target(error)),
+        error = connection.servers_lost() => Err(ServeError::Target(error)),
         never = target.keep_alive() => match never {},
         () = stop => Ok(()),
     };
     // The node closes abandoned channels by itself.
-    let _ = tokio::time::timeout(CLEANUP_TIMEOUT, connection.shut_down()).await;
+    if !connection.disconnected.initialized() {
+        let _ = tokio::time::timeout(CLEANUP_TIMEOUT, connection.shut_down()).await;
+    }
     result
 }
 

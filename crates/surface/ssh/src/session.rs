@@ -72,15 +72,21 @@ pub(crate) async fn run(
         return;
     };
     let newline = if settings.tty.is_some() { "\r\n" } else { "\n" };
-    let end = match program {
-        Program::Sftp => sftp::run(&connection, user, input, &output, &closed).await,
-        Program::Shell(command) => match command.map(String::from_utf8).transpose() {
-            Ok(command) => {
-                let body = settings.into_body(command, user);
-                command::run(&connection, &body, input, &output, control).await
-            }
-            Err(_) => SessionEnd::failure("the command is not valid UTF-8"),
-        },
+    let work = async {
+        match program {
+            Program::Sftp => sftp::run(&connection, user, input, &output, &closed).await,
+            Program::Shell(command) => match command.map(String::from_utf8).transpose() {
+                Ok(command) => {
+                    let body = settings.into_body(command, user);
+                    command::run(&connection, &body, input, &output, control).await
+                }
+                Err(_) => SessionEnd::failure("the command is not valid UTF-8"),
+            },
+        }
+    };
+    let end = tokio::select! {
+        end = Box::pin(work) => end,
+        cause = connection.disconnected.wait() => SessionEnd::failure(cause),
     };
     let report = async {
         if let Some(message) = end.message {

@@ -3,6 +3,7 @@
 mod clients;
 mod clocks;
 mod durability;
+mod failover;
 mod restarts;
 mod room;
 mod secrets;

@@ -11,3 +11,4 @@ pub(crate) mod pipeline;
 pub(crate) mod request_digest;
 pub(crate) mod request_span;
 pub(crate) mod sandbox_credential;
+mod server_list;

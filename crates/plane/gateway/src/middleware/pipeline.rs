@@ -34,7 +34,7 @@ use crate::listener::server::Peer;
 use crate::listener::{connections, health};
 use crate::middleware::heartbeat::Heartbeat;
 use crate::middleware::login_credential::LoginSecret;
-use crate::middleware::{auth, body, idempotency, request_span, sandbox_credential};
+use crate::middleware::{auth, body, idempotency, request_span, sandbox_credential, server_list};
 
 pub(crate) const X_REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 /// The original client address of a forwarded request.
@@ -394,20 +394,18 @@ async fn serve(
 
     let stream_slot = watch::acquire_slot(app, &api_request)?;
     list::reject_unmatchable(app, &api_request).await?;
+    let servers = server_list::header(app, &api_request).await;
     let response = idempotency::serve(app, api_request).await?;
-    let response = response.map(|body| connections::with_guard(body, stream_slot));
+    let mut response = response.map(|body| connections::with_guard(body, stream_slot));
+    response.headers_mut().extend(servers);
     let response = match &caller {
         // A feed watches its token itself, so that it can send an `end` event.
         Some(by) if route.op != Op::AgentFeed => watch::while_token_valid(app, by, response),
         _ => response,
     };
     // Clients that follow `/events` treat all data as an event.
-    if route.op != Op::EventList
-        && response
-            .headers()
-            .get("content-type")
-            .is_some_and(|kind| kind == crate::handler::accept::EVENTS)
-    {
+    let kind = response.headers().get("content-type");
+    if route.op != Op::EventList && kind.is_some_and(|it| it == crate::handler::accept::EVENTS) {
         return Ok(crate::handler::sse::with_error_event(response));
     }
     reserve_response_memory(app, response).await

@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 
 use crate::context::{self, Context, ContextError, Contexts};
 use crate::exit::{CliResult, Exit, Failure};
+use crate::known_servers;
 use crate::listing::{WatchArgs, print_or_watch};
 use crate::output::{CliOutput, Column, Table};
 use crate::settings::Globals;
@@ -112,6 +113,7 @@ pub fn run(command: ContextCommand, globals: &Globals, out: &CliOutput) -> CliRe
                     .ok_or_else(|| ContextError::new(format!("there is no context {name}")))
             };
             context::change(&context::path().map_err(usage)?, remove).map_err(usage)?;
+            known_servers::forget(&name);
             out.note(&format!("removed context {name}"));
         }
         ContextCommand::Add {
@@ -155,6 +157,7 @@ fn add(
     check_address(&context.api, context.token.as_deref(), &tls)?;
     let tokenless = context.token.is_none() && context.cert.is_none();
     let path = context::save(name, context, !keep_current).map_err(usage)?;
+    known_servers::forget(name);
     let current = if keep_current {
         ""
     } else {
@@ -230,6 +233,7 @@ fn document(all: &Contexts) -> Value {
         json!({
             "name": name,
             "api": c.api,
+            "servers": known_servers::of(name, &c.api),
             "namespace": c.namespace,
             "has_token": c.token.is_some(),
             "pin": c.pin,

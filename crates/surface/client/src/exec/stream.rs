@@ -70,8 +70,17 @@ impl ExecStream {
     /// Returns the next event, or `None` after the exit.
     ///
     /// # Errors
-    /// Fails if the stream cannot be resumed, or the server reports an error.
+    /// Fails if the stream cannot be resumed, no server answers, or the server reports an error.
     pub async fn next(&mut self) -> Result<Option<ExecOutput>> {
+        let client = self.execs.client.clone();
+        tokio::select! {
+            biased;
+            output = self.next_output() => output,
+            error = client.wait_disconnected() => Err(error),
+        }
+    }
+
+    async fn next_output(&mut self) -> Result<Option<ExecOutput>> {
         while !self.finished {
             match self.lines.next().await {
                 // The node is opening a new session after a restart or a leader change.

@@ -9,7 +9,7 @@ use std::time::Duration;
 use prism_api::{ApiRequest, TimeoutBody, routes};
 use prism_types::InstanceId;
 
-use crate::Client;
+use crate::{Client, ClientError};
 
 pub use current::CurrentTarget;
 
@@ -118,6 +118,11 @@ impl Target {
     /// The name that finds this target or its replacement. After a lookup, it holds the work's ID.
     pub fn name(&self) -> &TargetName {
         &self.name
+    }
+
+    /// See [`Client::wait_disconnected`].
+    pub async fn wait_disconnected(&self) -> ClientError {
+        self.client.wait_disconnected().await
     }
 
     /// The name of the node, if a lookup returned it.

@@ -7,10 +7,10 @@ use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE};
 use hyper::{Request, Response};
-use prism_api::ErrorBody;
-use prism_types::Outcome;
+use prism_api::{ErrorBody, Replay, SERVERS_HEADER};
+use prism_types::{Outcome, Reason};
 
-use super::{Call, Client, clear_text_error};
+use super::{Call, Client, Responder, SILENT, clear_text_error};
 use crate::ClientError;
 use crate::tls::{TlsFailure, find_tls_failure};
 
@@ -29,7 +29,10 @@ impl Client {
         call: &Call,
         pause: &mut Duration,
     ) -> std::result::Result<Response<Incoming>, (ClientError, bool)> {
-        match self.attempt(call).await {
+        let has_responded = || self.inner.has_responded.load(Ordering::Relaxed);
+        let selected = self.select_server().await;
+        let server = selected.map_err(|error| (error, has_responded()))?;
+        match self.attempt(server, call).await {
             Ok(response) if response.status().is_success() => {
                 for warning in response.headers().get_all(prism_api::WARNING_HEADER) {
                     let text = String::from_utf8_lossy(warning.as_bytes());
@@ -60,18 +63,30 @@ impl Client {
                 tls_failure: Some(tls_failure),
                 ..
             }) => Err((self.tls_error(tls_failure), false)),
-            Err(failure) if failure.sent => {
-                Err((self.lost(call.key.clone(), failure.why), call.idempotent))
-            }
-            Err(failure) => Err((
-                self.unreachable(failure.why),
-                self.inner.has_responded.load(Ordering::Relaxed),
+            Err(failure) if failure.sent => Err((
+                self.lost(call.key.clone(), failure.why),
+                self.may_resend(call),
             )),
+            Err(failure) => {
+                let should_retry = has_responded() || self.inner.servers.can_fail_over();
+                Err((self.unreachable(failure.why), should_retry))
+            }
         }
     }
 
-    async fn attempt(&self, call: &Call) -> std::result::Result<Response<Incoming>, AttemptError> {
-        let uri = format!("{}{}", self.inner.base, call.target.as_str());
+    /// Whether a call may be repeated although no response says what became of it. The next server
+    /// may have another leader, which knows only the idempotency keys that are in the store.
+    fn may_resend(&self, call: &Call) -> bool {
+        call.idempotent
+            && (call.policy.replay == Replay::Stored || !self.inner.servers.can_fail_over())
+    }
+
+    async fn attempt(
+        &self,
+        server: &str,
+        call: &Call,
+    ) -> std::result::Result<Response<Incoming>, AttemptError> {
+        let uri = format!("{server}{}", call.target);
         let mut request = Request::builder().method(&call.method).uri(uri);
         if let Some(authorization) = &self.inner.authorization {
             request = request.header(AUTHORIZATION, authorization);
@@ -81,6 +96,9 @@ impl Client {
         }
         if let Some(key) = &call.key {
             request = request.header("idempotency-key", key);
+        }
+        if self.inner.servers.wants_list() {
+            request = request.header(SERVERS_HEADER, "?");
         }
         for (name, value) in &call.headers {
             request = request.header(*name, value);
@@ -92,12 +110,31 @@ impl Client {
                 why: e.to_string(),
                 tls_failure: None,
             })?;
-        match self.inner.pool.request(request).await {
-            Ok(response) => {
+        match self
+            .unless_silent(server, self.inner.pool.request(request))
+            .await
+        {
+            Some(Ok(mut response)) => {
                 self.inner.has_responded.store(true, Ordering::Relaxed);
+                // These can come from a proxy whose server is down.
+                if !matches!(response.status().as_u16(), 502..=504) {
+                    self.record_activity();
+                }
+                let list = response.headers().get(SERVERS_HEADER);
+                if let Some(list) = list.and_then(|value| value.to_str().ok()) {
+                    self.inner.servers.learn(server, list);
+                }
+                response
+                    .extensions_mut()
+                    .insert(Responder(server.to_owned()));
                 Ok(response)
             }
-            Err(e) => Err(AttemptError {
+            None => Err(AttemptError {
+                sent: true,
+                why: SILENT.to_owned(),
+                tls_failure: None,
+            }),
+            Some(Err(e)) => Err(AttemptError {
                 sent: !e.is_connect(),
                 why: root_cause(&e),
                 tls_failure: find_tls_failure(&e),
@@ -126,11 +163,17 @@ impl Client {
         };
         match serde_json::from_slice::<ErrorBody>(&body) {
             Ok(body) => {
+                let has_no_leader = body.reason == Reason::NotLeader;
+                if has_no_leader {
+                    self.inner.servers.suspect();
+                }
                 let should_retry = body.retryable
                     && matches!(status, 429 | 503)
                     && match body.outcome {
                         Outcome::NotApplied => true,
-                        Outcome::Unknown => call.idempotent,
+                        Outcome::Unknown => {
+                            call.idempotent && !(has_no_leader && call.policy.no_failover)
+                        }
                         Outcome::Applied => false,
                     };
                 let body = Box::new(crate::legacy::with_error_cause(body));
@@ -138,7 +181,7 @@ impl Client {
             }
             Err(_) if needs_tls || crate::legacy::is_tls_hint(&body) => {
                 let (address, why) = (
-                    self.inner.base.clone(),
+                    self.address().to_owned(),
                     "use an address that starts with https://".to_owned(),
                 );
                 (ClientError::Tls { address, why }, false)
@@ -160,7 +203,7 @@ impl Client {
             // A proxy cannot reach its upstream server, and may or may not have forwarded the request.
             Err(_) if matches!(status, 502..=504) => {
                 let why = format!("a proxy returned {status}");
-                let should_retry = call.idempotent
+                let should_retry = self.may_resend(call)
                     && (has_retry_after || self.inner.has_succeeded.load(Ordering::Relaxed));
                 (self.lost(call.key.clone(), why), should_retry)
             }
@@ -172,7 +215,7 @@ impl Client {
     }
 
     fn tls_error(&self, tls_failure: TlsFailure) -> ClientError {
-        let address = self.inner.base.clone();
+        let address = self.address().to_owned();
         match tls_failure {
             TlsFailure::UntrustedServer(why) => ClientError::UntrustedServer { address, why },
             TlsFailure::ClientRejected(why) => ClientError::ClientRejected { address, why },
@@ -180,15 +223,17 @@ impl Client {
         }
     }
 
-    fn unreachable(&self, why: String) -> ClientError {
+    /// The error for a failed connection. The next request checks which server works.
+    pub(super) fn unreachable(&self, why: String) -> ClientError {
+        self.inner.servers.suspect();
         ClientError::Unreachable {
-            address: self.inner.base.clone(),
+            address: self.address().to_owned(),
             why,
         }
     }
 }
 
-fn root_cause(error: &dyn std::error::Error) -> String {
+pub(super) fn root_cause(error: &dyn std::error::Error) -> String {
     let mut cause = error;
     while let Some(next) = cause.source() {
         cause = next;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use hyper::Method;
-use prism_api::{ApiRequest, Op};
+use prism_api::{ApiRequest, Op, Policy};
 
 /// Collections whose members are looked up in the client's namespace.
 const NAMESPACED: &[&str] = &[
@@ -33,6 +33,7 @@ pub struct Call {
     pub key: Option<String>,
     /// Whether the call is idempotent.
     pub idempotent: bool,
+    pub(crate) policy: Policy,
     /// Time allowed for the server on top of the client's timeout.
     pub(crate) extra_timeout: Duration,
     pub(crate) headers: Vec<(&'static str, String)>,
@@ -74,6 +75,7 @@ impl Call {
                 .or_else(|| (method != Method::GET).then(fresh_key)),
             method,
             idempotent,
+            policy: route.policy,
             extra_timeout: request.extra_timeout,
             headers: request.headers,
         }

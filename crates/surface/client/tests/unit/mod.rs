@@ -3,5 +3,6 @@
 mod call;
 mod legacy;
 mod legacy_notes;
+mod servers;
 mod target;
 mod tls;

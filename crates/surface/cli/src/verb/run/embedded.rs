@@ -100,6 +100,7 @@ pub fn server(api: String, token: String, out: &CliOutput) -> Result<Server, Fai
         context: None,
         namespace: None,
         explicit: true,
+        fails_over: false,
     };
     let mut server = Server::new(&target, Duration::from_secs(60), out)?;
     server.is_embedded = true;

@@ -117,7 +117,7 @@ async fn has_single_node(server: &Server) -> bool {
 /// Describes what now uses a stopped node's address. `None` if the error does not show that the node has stopped.
 fn address_occupant(error: &ClientError) -> Option<&'static str> {
     match error {
-        ClientError::Unreachable { .. } => Some(""),
+        ClientError::Unreachable { .. } | ClientError::Disconnected { .. } => Some(""),
         ClientError::Api { body, .. } if body.reason != Reason::Unauthenticated => None,
         ClientError::Api { .. } | ClientError::UntrustedServer { .. } => {
             Some(", and another server is using its address")

@@ -1,0 +1,51 @@
+//! Tests clients whose server fails.
+
+use prism_test_kit::{long, needs};
+
+use super::run;
+
+/// Three servers with TLS, and a context `laptop` that was given only the address of `s1`.
+const CLUSTER: &str = r#"short_timeouts
+serve() { start "$@" --api=0.0.0.0:0; }
+first; servers s1 s2 s3; for node in s1 s2 s3; do healthy s1 $node; done
+XDG_CONFIG_HOME=$PWD/laptop bash s1/data/add-context; on laptop node ls
+api=$(on laptop context ls -o json | field 0.api)
+"#;
+
+#[test]
+#[long]
+fn a_context_fails_over_and_reports_when_no_server_is_left() {
+    run(&format!(
+        "{CLUSTER}{}",
+        r#"cp laptop/prism/contexts.toml before
+crash s1; soon submit laptop --name once -- true
+ends 4 on laptop node ls --api "$api"
+crash s2; crash s3; ends 4 on laptop node ls 2> said
+says 'also tried' cat said; lacks bootstrap cat said
+same "$(< laptop/prism/contexts.toml)" "$(< before)""#
+    ));
+}
+
+#[test]
+#[long]
+#[needs(ssh)]
+fn sessions_survive_one_frozen_server_and_end_when_all_are_frozen() {
+    run(&format!(
+        "{CLUSTER}{}",
+        r#"export PRISM_TIMEOUT=10m
+for node in s1 s2; do on laptop node cordon $node; done; on laptop sandbox create --name box
+count='for n in $(seq 3000); do echo $n; sleep 0.1; done'
+on laptop exec box -- sh -c "$count" > exec.out 2> exec.err < /dev/null & exec=$!
+on laptop ssh box -- "$count" > ssh.out 2> ssh.err < /dev/null & ssh=$!
+for name in exec ssh; do soon test -s $name.out; done
+kill -STOP ${pid[s1]}; next=$(($(wc -l < exec.out) + 50))
+for name in exec ssh; do soon grep -x $next $name.out; done
+kill -STOP ${pid[s2]} ${pid[s3]}
+ends 4 wait $exec; ends 255 wait $ssh; kill -CONT "${pid[@]}"
+for name in exec ssh; do
+    says 'no server has answered' cat $name.err
+    same "$(< $name.out)" "$(seq "$(wc -l < $name.out)")"
+done
+soon on laptop sandbox rm box"#
+    ));
+}

@@ -7,6 +7,7 @@
 
 mod archives;
 mod backups;
+mod bucket;
 mod checks;
 mod link;
 mod plain_files;

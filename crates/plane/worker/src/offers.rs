@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use prism_background::{CallFailure, LoopRunner};
-use prism_content::{Bucket, Registries};
+use prism_content::{Bucket, BucketConfig, Registries};
 use prism_network::EgressProxy;
 use prism_types::{
     BucketState, Bytes, ConditionKind, Labels, MilliGpu, Name, NodeOffers, VolumeAccess, offer,
@@ -33,6 +33,10 @@ pub struct OfferConfig {
     pub max_image_size: Bytes,
     /// The bucket that outputs are uploaded to.
     pub bucket: Option<Bucket>,
+    /// The settings of that bucket, which also apply to repositories without their own keys.
+    pub bucket_config: BucketConfig,
+    /// On a server, the URL on which its API listens.
+    pub api: Option<String>,
 }
 
 impl OfferConfig {
@@ -56,6 +60,8 @@ impl Default for OfferConfig {
             image_cache: Bytes(10 << 30),
             max_image_size: prism_content::DEFAULT_MAX_IMAGE_SIZE,
             bucket: None,
+            bucket_config: BucketConfig::default(),
+            api: None,
         }
     }
 }
@@ -88,6 +94,7 @@ pub(crate) fn current(shared: &WorkerShared) -> NodeOffers {
         storage: shared.storage.current(),
         reserved_ports: shared.config.reserved_ports.iter().copied().collect(),
         host_ports,
+        api: shared.config.offers.api.clone(),
         // The full set is reported as `allow_plain`, which every format can store.
         rights: Some(shared.config.rights)
             .filter(|it| !it.covers(prism_types::Rights::NODE))

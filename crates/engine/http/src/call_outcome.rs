@@ -4,16 +4,14 @@ use std::io;
 
 use prism_background::CallFailure;
 
+use crate::retry::is_outage;
 use crate::status::StatusError;
 
 /// Classifies a failed request, with the delay that the server asked for.
 pub fn call_failure(error: &io::Error) -> CallFailure {
-    use io::ErrorKind::{InvalidData, NotFound, PermissionDenied, StorageFull};
     let delay = StatusError::of(error).and_then(|response| response.retry_after);
-    match error.kind() {
-        NotFound | PermissionDenied | InvalidData | StorageFull => {
-            CallFailure::Refused(error.to_string())
-        }
-        _ => CallFailure::Later(error.to_string(), delay),
+    match is_outage(error) {
+        true => CallFailure::Later(error.to_string(), delay),
+        false => CallFailure::Refused(error.to_string()),
     }
 }

@@ -5,12 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use prism_protocol::data_tasks::DataTaskSpec;
-use prism_state::{BackupCommand, BackupKey, BackupRecord, CATALOG_BATCH_MAX, DataSubject, State};
+use prism_state::{
+    BackupCommand, BackupIntegrity, BackupKey, BackupRecord, CATALOG_BATCH_MAX, DataSubject, State,
+};
 use prism_types::{ConditionKind, Name, Reason, Rejection, TimeMs};
 use tokio::time::Instant;
 
 use crate::metadata::catalog_entries;
-use crate::{Backups, RepositoryPart};
+use crate::{Backups, RepositoryPart, generations};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 const RETRY_PAUSE: Duration = Duration::from_secs(20);
@@ -89,7 +91,7 @@ pub(crate) fn keys_in(state: &State, (name, namespace): &RepositoryPart) -> BTre
         .collect()
 }
 
-/// Removes the entries whose snapshots are gone, and adds the unknown snapshots from `since` on.
+/// Records the snapshots that are gone, and adds the unknown snapshots from `since` on.
 pub(crate) async fn read_part(
     service: &Backups,
     part: &RepositoryPart,
@@ -116,17 +118,47 @@ pub(crate) async fn read_part(
         .read(|state| mark_orphans(state, &mut found))
         .await;
     found.retain(|it| !missing.remove(&it.key) && it.time >= since);
-    let missing = Vec::from_iter(missing);
-    remove(service, &missing).await?;
+    let missing = record_missing(service, missing).await?;
     for batch in found.chunks(CATALOG_BATCH_MAX) {
         service
             .propose(BackupCommand::AddBackups(batch.to_vec()))
             .await?;
     }
+    if !found.is_empty() {
+        generations::hold_outdated(service).await?;
+    }
     service
         .control
         .read(|state| check_removed(state, &missing))
         .await
+}
+
+/// Marks this cluster's backups as damaged, so that their loss is reported. Removes and returns
+/// the others, and those of a repository whose list is being read anew.
+pub(crate) async fn record_missing(
+    service: &Backups,
+    keys: BTreeSet<BackupKey>,
+) -> Result<Vec<BackupKey>, Rejection> {
+    let split = |state: &State| -> (Vec<_>, Vec<_>) {
+        keys.into_iter().partition(|key| {
+            state.backup(key).is_some_and(|it| state.owns_backup(it))
+                && state
+                    .repository(&key.repository)
+                    .is_some_and(|it| it.is_listed)
+        })
+    };
+    let (lost, removed) = service.control.read(split).await;
+    let damaged = BackupIntegrity {
+        is_damaged: true,
+        verified: None,
+    };
+    for batch in lost.chunks(CATALOG_BATCH_MAX) {
+        let results = batch.iter().map(|key| (key.clone(), damaged)).collect();
+        service
+            .propose(BackupCommand::SetIntegrity(results))
+            .await?;
+    }
+    remove(service, &removed).await.map(|()| removed)
 }
 
 /// An entry stays while an operation reads it. Completing the listing would make it count again.

@@ -1,6 +1,6 @@
 //! Checks repositories every day, after signs of damage, and when a user asks.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,19 +9,25 @@ use prism_protocol::data_tasks::{CheckScope, DataOutcome, DataProgress, DataTask
 use prism_state::{
     BackupCommand, BackupIntegrity, CATALOG_BATCH_MAX, CheckFindings, CheckKind, DataFormat, State,
 };
-use prism_types::{Reason, Rejection};
-use tokio::time::{Instant, sleep};
+use prism_types::{ConditionKind, Reason, Rejection};
+use tokio::time::Instant;
 
 use crate::{Backups, RepositoryPart, catalog, generations};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const SCAN_INTERVAL: Duration = Duration::from_secs(60);
+/// A check that takes longer than this keeps the daily ones from running.
+const CHECK_TIME_MAX: Duration = Duration::from_hours(24);
 
 pub(crate) async fn watch(service: Arc<Backups>) {
     let (control, mut due) = (&service.control, VecDeque::new());
     let mut scanned: Option<Instant> = None;
+    let mut runner = control
+        .runner(ConditionKind::ClusterMaintenance.of("repository checks"))
+        .every(POLL_INTERVAL)
+        .late_after(CHECK_TIME_MAX);
     loop {
-        sleep(POLL_INTERVAL).await;
+        runner.pause().await;
         if due.is_empty() && scanned.is_none_or(|at| at.elapsed() >= SCAN_INTERVAL) {
             for part in control.read(State::written_parts).await.keys() {
                 // The next scan tries again, and the part's next backup or check reports the error.
@@ -37,11 +43,13 @@ pub(crate) async fn watch(service: Arc<Backups>) {
         let next = next
             .or_else(|| Some((service.suspect.lock().pop_first()?, CheckKind::Repair)))
             .or_else(|| Some((due.pop_front()?, CheckKind::Scheduled)));
-        if let Some((part, kind)) = next
-            && let Err(error) = check_and_record(&service, part, kind).await
-        {
-            tracing::warn!(%error, "could not record the check of a repository");
-        }
+        let round = async {
+            if let Some((part, kind)) = next {
+                check_and_record(&service, part, kind).await?;
+            }
+            Ok(())
+        };
+        runner.round(round).await;
     }
 }
 
@@ -93,14 +101,18 @@ async fn check(
         tracing::warn!(repository = %part.0, namespace = ?part.1, pack, "a pack is damaged");
     }
     let found = BTreeMap::from_iter(report.snapshots.iter().map(|it| (&it.id, it)));
-    let results = Vec::from_iter(keys.into_iter().map(|key| {
-        let snapshot = found.get(&key.id);
-        let integrity = BackupIntegrity {
-            is_damaged: snapshot.is_none_or(|it| it.is_damaged),
-            verified: snapshot.and_then(|it| it.verified),
-        };
-        (key, integrity)
-    }));
+    let (mut results, mut missing) = (Vec::new(), BTreeSet::new());
+    for key in keys {
+        let integrity = found.get(&key.id).map(|it| BackupIntegrity {
+            is_damaged: it.is_damaged,
+            verified: it.verified,
+        });
+        match integrity {
+            Some(integrity) => results.push((key, integrity)),
+            None => drop(missing.insert(key)),
+        }
+    }
+    catalog::record_missing(service, missing).await?;
     for batch in results.chunks(CATALOG_BATCH_MAX) {
         let command = BackupCommand::SetIntegrity(batch.to_vec());
         service.propose(command).await?;

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use prism_protocol::rpc;
-use prism_state::{DataFormat, DataSubject, OperationRecord, State};
+use prism_state::{Command, DataFormat, DataSubject, OperationRecord, State, VolumeCommand};
 use prism_types::{NodeId, Reason, Rejection};
 
 use crate::{Backups, Operation, RepositoryPart, catalog, pruning};
@@ -33,6 +33,22 @@ pub(crate) async fn list_once(service: &Backups, part: &RepositoryPart) -> Resul
         if !service.listed.lock().contains(part) {
             catalog::read_part(service, part, since).await?;
             service.listed.lock().insert(part.clone());
+        }
+    }
+    Ok(())
+}
+
+/// Acts on the generations that a listing has raised. Other nodes are compared when they report.
+pub(crate) async fn hold_outdated(service: &Backups) -> Result<(), Rejection> {
+    let control = &service.control;
+    let behind = |state: &State| {
+        let nodes = state.nodes().map(|it| it.record().id);
+        Vec::from_iter(nodes.filter(|id| state.volumes_behind_records(*id).next().is_some()))
+    };
+    for node in control.read(behind).await {
+        if control.node(node).is_some() {
+            let command = Command::Volume(VolumeCommand::HoldOutdated(node));
+            control.propose(command, None).await?;
         }
     }
     Ok(())

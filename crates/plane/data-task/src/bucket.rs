@@ -25,7 +25,7 @@ pub(crate) fn open(
     // The leader repeats the other tasks itself. Pruning must not wait, because a deletion that is
     // delayed for minutes could outlast the lock that makes it safe.
     Ok(match plan.spec {
-        DataTaskSpec::Backup(..) | DataTaskSpec::Restore(..) => {
+        DataTaskSpec::Backup(..) | DataTaskSpec::Restore(..) | DataTaskSpec::Check(..) => {
             bucket.with_outage_wait(BUCKET_OUTAGE_LIMIT)
         }
         _ => bucket,

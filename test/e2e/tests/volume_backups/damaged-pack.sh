@@ -24,3 +24,8 @@ volume backup data; volume restore data --as second-copy
 part=cluster restic --no-lock cat config
 restic --no-lock snapshots
 fails 'wrong passphrase' prismctl repository add main "$PWD/repository" --passphrase-file old
+
+# A new leader reports the backups that have vanished.
+rm repository/namespaces/default/snapshots/"$first"
+power_off s1; start_server
+soon says ' damaged$' volume backups data

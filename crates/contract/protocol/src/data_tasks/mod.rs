@@ -75,6 +75,9 @@ pub struct CopyCommit {
     pub replace: bool,
     /// Stored with a volume, and reported in the node's offers.
     pub generation: u64,
+    /// The generation of the volume's latest backup, which the new copy stores too.
+    #[serde(default)]
+    pub backup_generation: u64,
 }
 
 /// The work of a data task.

@@ -128,6 +128,13 @@ impl State {
         if self.data_format() < DataFormat::Turns {
             return 0;
         }
+        // The count of events keeps rising after a volume and its repository have been removed.
+        let known = self.last_backup_generation(subject);
+        known.max(self.meta.events_next).saturating_add(1)
+    }
+
+    /// The highest generation that the catalog or a copy of the volume has.
+    pub fn last_backup_generation(&self, subject: &DataSubject) -> u64 {
         let listed = self.backups_of(subject).last().map(|it| it.generation);
         let stored = match subject {
             DataSubject::Volume(key) => {
@@ -135,7 +142,7 @@ impl State {
             }
             _ => None,
         };
-        listed.max(stored).unwrap_or(0).saturating_add(1)
+        listed.max(stored).unwrap_or(0)
     }
 
     /// Finds a backup by a prefix of its ID, or else returns the latest.

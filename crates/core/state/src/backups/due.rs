@@ -10,6 +10,8 @@ use crate::{
 };
 
 const MINUTE: u64 = 60_000;
+/// A damaged backup is replaced at this age, so that lasting damage causes no stream of backups.
+const REPLACEMENT_DELAY: Millis = Millis(60 * MINUTE);
 /// Schedules request no more backups while this many operations are active.
 const ACTIVE_MAX: usize = 128;
 const ACTIVE_PER_NODE_MAX: usize = 4;
@@ -40,7 +42,8 @@ impl State {
             self.owns_backup(it) && it.key.repository == policy.repository && it.time <= now
         });
         let last = last
-            .filter(|it| !it.is_final && !self.is_backup_lost(it) && !it.integrity.is_damaged)
+            .filter(|it| !it.is_final && !self.is_backup_lost(it))
+            .filter(|it| !it.integrity.is_damaged || now.since(it.time) < REPLACEMENT_DELAY)
             .map(|it| it.time);
         let since = policy
             .updated

@@ -13,6 +13,9 @@ use crate::{Reply, State, Subject};
 pub enum VolumeCommand {
     /// Abandons lost data, so that empty data can take its place. Skips data that has come back.
     Abandon(Vec<LostData>),
+    /// Holds the [volumes that are behind their records](State::volumes_behind_records). The node
+    /// must be connected, so that its last report is current.
+    HoldOutdated(NodeId),
     /// Takes a step of an operation's transfer.
     Advance(Id, crate::TransferStep),
     /// Drains a node, and queues the moves from [`State::plan_drain`].
@@ -42,7 +45,9 @@ impl AreaCommand for VolumeCommand {
         match self {
             Self::Abandon(lost) => lost_data_subject(state, lost),
             Self::DrainAndMove { id, .. } => (Subject::Node(*id), None),
-            Self::SetRemoving { .. } | Self::Advance(..) => (Subject::Cluster, None),
+            Self::SetRemoving { .. } | Self::Advance(..) | Self::HoldOutdated(_) => {
+                (Subject::Cluster, None)
+            }
         }
     }
 }

@@ -66,9 +66,9 @@ impl VolumeRecord {
         }
     }
 
-    /// Orders the states of one copy. It never decreases, unless the node's disk goes back in time.
-    pub(crate) fn generations(&self) -> (u64, u64) {
-        (self.generation, self.backup_generation)
+    /// Neither generation of a copy ever decreases, unless the node's disk goes back in time.
+    pub(crate) fn is_behind(&self, known: &Self) -> bool {
+        self.generation < known.generation || self.backup_generation < known.backup_generation
     }
 
     /// The namespace that owns the volume.

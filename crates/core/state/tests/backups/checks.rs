@@ -90,9 +90,12 @@ fn a_damaged_backup_displaces_no_intact_one() {
 }
 
 #[test]
-fn a_schedule_replaces_a_damaged_backup_at_once() {
-    let mut w = scheduled();
+fn a_daily_schedule_replaces_a_damaged_backup_that_is_an_hour_old() {
+    let mut w = world();
+    w.ok(schedule(|it| it.timing = BackupTiming::Every(Millis::DAY)));
     damage_the_second(&mut w);
+    assert!(w.state.due_backups(w.now).0.is_empty());
+    pass(&mut w, HOUR);
     assert_eq!(w.state.due_backups(w.now).0.len(), 1);
 }
 

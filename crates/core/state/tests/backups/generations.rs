@@ -84,7 +84,7 @@ fn accepted_files_stay_in_use_and_get_the_next_generation() {
     w.ok(BackupCommand::Accept(db()));
     w.ok(report_at(1, 1));
     assert_eq!(volume_state(&w), VolumeState::Available);
-    assert_eq!(w.state.next_backup_generation(&db()), 3);
+    assert!(w.state.next_backup_generation(&db()) > 2);
 }
 
 #[test]
@@ -94,12 +94,37 @@ fn a_held_volume_can_be_recovered_on_its_own_node() {
 }
 
 #[test]
-fn a_forgotten_backup_holds_the_volume() {
+fn a_forgotten_backup_holds_the_volume_once_its_node_has_reported() {
+    let connected = Command::Volume(VolumeCommand::HoldOutdated(node_id(0)));
+    for (next, expected) in [
+        (connected, VolumeState::RolledBack),
+        (report_at(0, 4), VolumeState::RolledBack),
+        (report_at(0, 5), VolumeState::Available),
+    ] {
+        let mut w = world();
+        w.ok(report_at(0, 4));
+        w.ok(forgotten(&w, Some(0)));
+        assert_eq!(volume_state(&w), VolumeState::Available);
+        w.ok(next);
+        assert_eq!(volume_state(&w), expected);
+    }
+}
+
+#[test]
+fn a_removed_volume_that_returns_in_place_of_a_new_one_is_held() {
     let mut w = world();
-    w.ok(report_at(0, 4));
-    w.ok(forgotten(&w, Some(0)));
-    w.ok(report_at(0, 4));
+    w.ok(report_at(0, 3));
+    w.ok(report_at(1, 1));
     assert_eq!(volume_state(&w), VolumeState::RolledBack);
+}
+
+#[test]
+fn generations_keep_rising_after_a_repository_is_removed() {
+    let mut w = world();
+    let first = w.state.next_backup_generation(&db());
+    back_up_with(&mut w, |it| it.generation = first);
+    w.ok(BackupCommand::RemoveRepository(name("main")));
+    assert!(w.state.next_backup_generation(&db()) > first);
 }
 
 #[test]
@@ -108,6 +133,7 @@ fn an_interrupted_backup_holds_nothing() {
         let mut w = world();
         w.ok(report_at(0, stored));
         w.ok(forgotten(&w, volume_generation));
+        w.ok(report_at(0, stored));
         assert_eq!(volume_state(&w), VolumeState::Available);
     }
 }

@@ -320,6 +320,7 @@ async fn download(
                     size: None,
                     replace: false,
                     generation: 0,
+                    backup_generation: 0,
                 },
             )
             .await?;

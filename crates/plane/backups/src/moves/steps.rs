@@ -147,6 +147,9 @@ impl Operation {
                     .await,
                 replace: transfer.source == Some(transfer.target),
                 generation: transfer.generation,
+                backup_generation: control
+                    .read(|state| state.last_backup_generation(&self.record.subjects[position]))
+                    .await,
             };
             let deadline = Instant::now() + NODE_TIMEOUT;
             while let Err(mut error) = control.commit_copy(transfer.target, commit.clone()).await {

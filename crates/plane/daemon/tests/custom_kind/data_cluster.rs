@@ -110,6 +110,7 @@ impl DataCluster {
 
     pub fn commit(&self, node: NodeId, replace: bool) -> Result<(), NodeError> {
         let commit = CopyCommit {
+            backup_generation: 0,
             generation: 1,
             copy: copy(),
             size: None,

@@ -248,6 +248,8 @@ pub(crate) async fn put(app: &App, request: &ApiRequest) -> ApiResult<Response<B
         "node_id",
         "users",
         "backup",
+        "rolled_back",
+        "since",
         "message",
     ])?;
     check(request, &namespace, &body)?;

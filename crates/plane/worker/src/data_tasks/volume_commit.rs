@@ -97,9 +97,15 @@ fn install(
         &staged.join(generations::COPY_FILE),
         commit.generation.to_string().as_bytes(),
     )?;
-    // Without the first two, the next start would add uploaded files to the restored data again.
-    // Without the third, a report during the exchange could show an older version.
-    for name in ["synced", "modes", generations::BACKUP_FILE] {
+    // The leader may not have heard of the live copy's number yet, and it must never decrease.
+    let stored = generations::read(config, key, generations::BACKUP_FILE)?;
+    let backup_generation = commit.backup_generation.max(stored.unwrap_or(0));
+    replace(
+        &staged.join(generations::BACKUP_FILE),
+        backup_generation.to_string().as_bytes(),
+    )?;
+    // Without these records, the next start would add uploaded files to the restored data again.
+    for name in ["synced", "modes"] {
         if !staged.join(name).exists()
             && let Some(bytes) = if_found(fs::read(live.join(name)))?
         {

@@ -24,7 +24,7 @@ pub(crate) struct Generations {
     pub(crate) backups: BTreeMap<String, u64>,
 }
 
-fn read(config: &Config, key: &str, file: &str) -> io::Result<Option<u64>> {
+pub(crate) fn read(config: &Config, key: &str, file: &str) -> io::Result<Option<u64>> {
     let text = prism_fs::if_found(fs::read_to_string(volumes::dir(config, key)?.join(file)))?;
     Ok(text.and_then(|it| it.trim().parse().ok()))
 }
@@ -38,7 +38,7 @@ pub(super) fn scan<'a>(
     let read_all = |file: &str, before: &BTreeMap<String, u64>| {
         let found = keys.clone().filter_map(|key| {
             let generation = read(config, key, file).unwrap_or_else(|_| before.get(key).copied());
-            Some((key.clone(), generation?))
+            Some((key.clone(), generation.filter(|it| *it > 0)?))
         });
         found.collect()
     };

@@ -18,7 +18,7 @@ const FINALS_KEPT: usize = BACKUPS_PER_SUBJECT_MAX / 8;
 pub(super) fn add_listed(d: &mut ChangeBuilder<'_>, backups: &[BackupRecord]) {
     let mut backups = backups.to_vec();
     backups.retain(|it| !is_of_earlier_namespace(d.state, it));
-    crate::volumes::decide::rollback::hold_behind_backups(d, &backups);
+    crate::volumes::decide::rollback::remember_backups(d, &backups);
     // An interrupted backup reaches the catalog only through a listing.
     let state = d.state;
     let is_latest = |new: &&BackupRecord| {

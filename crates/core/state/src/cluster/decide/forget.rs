@@ -39,7 +39,7 @@ impl State {
             || !crate::impact::last_image_copies(self, &[id].into()).is_empty()
             || self
                 .volumes_on(id)
-                .any(|it| it.is_available() && it.owner().is_none())
+                .any(|it| (it.is_available() || it.is_rolled_back()) && it.owner().is_none())
     }
 
     fn offline_since(&self, id: NodeId) -> Option<TimeMs> {

@@ -24,6 +24,7 @@ pub(crate) fn decide(
     let state = d.state;
     match command {
         VolumeCommand::Abandon(lost) => abandon(d, lost)?,
+        VolumeCommand::HoldOutdated(node) => rollback::hold_behind_records(d, *node),
         VolumeCommand::Advance(id, step) => crate::transfers::decide::advance(d, *id, *step)?,
         VolumeCommand::DrainAndMove { id, limit, moves } => {
             crate::transfers::decide::drain_and_move(d, *id, *limit, moves)?

@@ -20,10 +20,10 @@ pub(super) fn hold_if_older(
     new: &mut VolumeRecord,
     known: &VolumeRecord,
 ) -> bool {
-    if d.state.data_format() < DataFormat::Turns || new.generations() >= known.generations() {
+    if d.state.data_format() < DataFormat::Turns || !new.is_behind(known) {
         return false;
     }
-    (new.generation, new.backup_generation) = known.generations();
+    (new.generation, new.backup_generation) = (known.generation, known.backup_generation);
     new.state = VolumeState::RolledBack;
     if !known.is_rolled_back() {
         new.since = d.now;
@@ -63,38 +63,62 @@ pub(crate) fn stop_users(d: &mut ChangeBuilder<'_>, node: &Node) {
     }
 }
 
-/// Holds the volumes for which a repository has backups that this cluster wrote but does not
-/// remember. The cluster's state has then gone back in time together with the volume.
-pub(crate) fn hold_behind_backups(d: &mut ChangeBuilder<'_>, listed: &[BackupRecord]) {
-    let mut held = BTreeMap::<&str, VolumeRecord>::new();
+/// Raises the recorded generations to those of backups that this cluster wrote but does not
+/// remember, because its state has gone back in time. It holds nothing, because what the state
+/// knows of a node's files is just as old until that node has reported again.
+pub(crate) fn remember_backups(d: &mut ChangeBuilder<'_>, listed: &[BackupRecord]) {
+    let mut raised = BTreeMap::<&str, VolumeRecord>::new();
     for backup in listed {
-        if let Some((volume, generations)) = volume_behind(d.state, backup) {
-            let record = held.entry(&volume.key).or_insert_with(|| volume.clone());
-            (record.generation, record.backup_generation) = record.generations().max(generations);
-            (record.state, record.since) = (VolumeState::RolledBack, d.now);
+        if let Some((volume, generation)) = volume_of_forgotten(d.state, backup) {
+            let record = raised.entry(&volume.key).or_insert_with(|| volume.clone());
+            record.generation = record.generation.max(generation);
+            record.backup_generation = record.backup_generation.max(backup.generation);
         }
     }
-    let description = "is older than its latest backup and is held";
-    for volume in held.values() {
-        emit(d, volume, "volume.rolled_back", description);
-    }
-    store_with_offers(d, held.into_values().collect());
+    raised.into_values().for_each(|it| store(d, it));
 }
 
-fn volume_behind<'a>(
+fn volume_of_forgotten<'a>(
     state: &'a State,
     backup: &BackupRecord,
-) -> Option<(&'a VolumeRecord, (u64, u64))> {
+) -> Option<(&'a VolumeRecord, u64)> {
     let DataSubject::Volume(key) = &backup.key.subject else {
         return None;
     };
     let volume = state.volume_on(key, state.data_node(&backup.key.subject)?)?;
-    let generations = (backup.volume_generation?, backup.generation);
     let known = state.backups_of(&backup.key.subject);
     let is_forgotten = state.owns_backup(backup)
         && backup.time >= volume.since
         && known.iter().all(|it| it.generation < backup.generation);
-    (is_forgotten && volume.generations() < generations).then_some((volume, generations))
+    is_forgotten.then_some((volume, backup.volume_generation?))
+}
+
+impl State {
+    /// The volumes in use for which a node's last report shows older files than their records.
+    pub fn volumes_behind_records(&self, node: NodeId) -> impl Iterator<Item = &VolumeRecord> {
+        let node = self.node(node).map(Node::record);
+        node.into_iter().flat_map(|node| {
+            self.volumes_on(node.id).filter(move |it| {
+                let reported = VolumeRecord::new(&it.key, node, it.size, it.since);
+                it.is_available() && !it.removing && reported.is_behind(it)
+            })
+        })
+    }
+}
+
+/// Holds the volumes that are behind their records, on a node that has reported to this leader.
+pub(super) fn hold_behind_records(d: &mut ChangeBuilder<'_>, node: NodeId) {
+    let (state, mut held) = (d.state, Vec::new());
+    for volume in state.volumes_behind_records(node) {
+        let description = "is older than its latest backup and is held";
+        emit(d, volume, "volume.rolled_back", description);
+        held.push(VolumeRecord {
+            state: VolumeState::RolledBack,
+            since: d.now,
+            ..volume.clone()
+        });
+    }
+    store_with_offers(d, held);
 }
 
 /// Puts held copies back into use with the files that they have.

@@ -34,10 +34,10 @@ pub(crate) async fn remove(app: &App, request: &ApiRequest) -> ApiResult<Respons
     Ok(response::no_content())
 }
 
-/// Nothing mounts a lost or replaced copy, so only an available one can be in use.
+/// Nothing mounts a lost or replaced copy. A held one still has the files of its users.
 pub(crate) fn removable(state: &State, request: &ApiRequest, key: &str) -> ApiResult<VolumeRecord> {
     let volume = select_copy(state, request, key)?;
-    if !volume.is_available() {
+    if !volume.is_available() && !volume.is_rolled_back() {
         return Ok(volume);
     }
     let current = state.volume_users().remove(key).unwrap_or_default();

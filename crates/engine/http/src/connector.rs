@@ -57,6 +57,11 @@ impl Connector {
     pub async fn connect(&self, host: &str, port: u16) -> io::Result<Stream> {
         let host = host.trim_matches(['[', ']']);
         let tcp = self.connect_tcp(host, port).await?;
+        self.over(tcp, host).await.map(TokioIo::new)
+    }
+
+    /// Applies the settings to an open connection, which may lead to another address than `host` has.
+    pub async fn over(&self, tcp: TcpStream, host: &str) -> io::Result<Box<dyn Socket>> {
         let Some(config) = self.tls.clone() else {
             // A host name can only be checked after it has been resolved.
             if self.loopback_only {
@@ -65,7 +70,7 @@ impl Connector {
                     return Err(io::Error::other(TlsRequired(peer)));
                 }
             }
-            return Ok(TokioIo::new(Box::new(tcp)));
+            return Ok(Box::new(tcp));
         };
         let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
         let handshake = TlsConnector::from(config).connect(name, tcp);
@@ -74,7 +79,7 @@ impl Connector {
             .map_err(|_| {
                 io::Error::new(io::ErrorKind::TimedOut, "the TLS handshake timed out")
             })??;
-        Ok(TokioIo::new(Box::new(stream)))
+        Ok(Box::new(stream))
     }
 
     /// Opens an HTTP/1.1 connection, which closes once the sender and its responses are dropped.

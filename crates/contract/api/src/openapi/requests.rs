@@ -185,6 +185,7 @@ fn agent_example(op: Op) -> Value {
 fn backup_example(op: Op) -> Value {
     match op {
         Op::RepositoryPut => json!({"location": "node://n2", "passphrase": "a long passphrase"}),
+        Op::RepositoryPassphrase => json!({"passphrase": "another long passphrase"}),
         Op::VolumeImport => json!({"size": "1Gi"}),
         Op::VolumeMove | Op::NodeRecover => json!({"to": "n2"}),
         Op::VolumeBackupSchedule | Op::StackBackupSchedule | Op::ClusterBackupSchedule => {

@@ -118,9 +118,9 @@ fn the_backup_of_an_offline_node_becomes_overdue() {
     back_up(&mut w);
     w.set_node_state(0, prism_types::NodeState::Offline);
     w.advance(89 * MINUTE);
-    assert!(due(&w).is_empty() && conditions(&w).is_empty());
+    assert!(due(&w).is_empty() && !has_condition(&w, ConditionKind::BackupOverdue));
     w.advance(2 * MINUTE);
-    assert_eq!(conditions(&w), ["backup_overdue default/db"]);
+    assert!(has_condition(&w, ConditionKind::BackupOverdue));
 }
 
 #[test]

@@ -7,12 +7,11 @@ use std::time::{Duration, Instant};
 
 use prism_api::{PublishedPortView, RouteView, WorkloadView};
 use prism_app::WEB_PORTS;
-use prism_http::{Socket, authority};
+use prism_http::{Connector, Socket, authority};
 use prism_spec::APP_ORIGIN_LABEL;
 use prism_types::{Backoff, Millis, Reason};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tokio_rustls::TlsConnector;
 
 use crate::exit::Failure;
 use crate::output::CliOutput;
@@ -168,10 +167,12 @@ impl WebEndpoint {
     }
 
     async fn start_tls(&self, stream: TcpStream) -> Option<Box<dyn Socket>> {
-        let connector = TlsConnector::from(Arc::new(prism_pki::connect_unverified().ok()?));
-        let name = self.host.clone().try_into().ok()?;
-        let handshake = tokio::time::timeout(HANDSHAKE_WAIT, connector.connect(name, stream));
-        Some(Box::new(handshake.await.ok()?.ok()?))
+        let connector = Connector {
+            tls: Some(Arc::new(prism_pki::connect_unverified().ok()?)),
+            timeout: Some(HANDSHAKE_WAIT),
+            ..Connector::default()
+        };
+        connector.over(stream, &self.host).await.ok()
     }
 
     async fn answer(&self, limit: Millis) -> Result<Option<u16>, String> {

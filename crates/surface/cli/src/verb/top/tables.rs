@@ -54,16 +54,16 @@ pub(super) fn summary(overview: &Overview, window: &str) -> Table {
 pub(super) fn attention(overview: &Overview) -> Table {
     let mut table = Table::new([
         ("NEEDS ATTENTION", Column::Cut),
-        ("KIND", Column::Whole),
         ("STATE", Column::Whole),
+        ("KIND", Column::Whole),
         ("NAMESPACE", Column::Extra),
         ("MESSAGE", Column::Cut),
     ]);
     for item in overview.attention() {
         table.row([
             item.name.as_str(),
-            item.kind.as_str(),
             item.state.as_str(),
+            item.kind.as_str(),
             item.namespace.as_str(),
             item.message.as_str(),
         ]);

@@ -49,10 +49,11 @@ usage: cargo xtask COMMAND
         --kept                      run nothing, and use the saved results
         --check                     use quick runs, and only print the tables
   torture [--minutes N] [--seed S]  load, kills and faults at random, checked against what was acknowledged
-  chaos [--minutes N] [--seed S] [--store raft|etcd]
+  chaos [--minutes N] [--seed S] [--store raft|etcd] [--faults NAME,...]
                                     three servers and five workers in network namespaces: kills, pauses, partitions, NAT,
-                                    delays, disks, updates and drains; checks linearizability, task results, PostgreSQL's
-                                    rows and sandbox files (--store etcd also disrupts a three-member etcd)
+                                    delays, disks, clocks, repositories, updates and drains; checks linearizability, task
+                                    results, PostgreSQL's rows, sandbox files, backups and conditions
+                                    (--store etcd also disrupts a three-member etcd)
   package [--out DIR]               make a Debian package and an archive that install Prism, by default in target/package
   machines [anna@]SUITE [COMMAND]   boot a Debian (bullseye, bookworm or trixie) as root or anna; what was built is in /files
   plots [--kept]                    run the benches that have a curve and draw docs/reference/performance (--kept: only draw)

@@ -14,6 +14,9 @@ use crate::database::service;
 use crate::ledger::{self, Ledger};
 use crate::operator::{Operator, eventually, successful_stdout};
 
+/// The repository in a directory.
+pub const REPOSITORY: &str = "main";
+pub const PASSPHRASE: &str = "chaos-test-passphrase";
 /// The pause between on-demand backups. Unlike scheduled ones, they have an acknowledgement.
 const BACKUP_PAUSE: Duration = Duration::from_secs(20);
 
@@ -30,7 +33,7 @@ struct BackupHistory {
 #[derive(Debug)]
 pub struct BackupLoad {
     operator: Operator,
-    directory: String,
+    pub directory: String,
     passphrase_file: String,
     history: Mutex<BackupHistory>,
 }
@@ -45,12 +48,12 @@ impl BackupLoad {
             .join("repository")
             .display()
             .to_string();
-        let passphrase_file = operator.place.write("passphrase", "chaos-test-passphrase");
+        let passphrase_file = operator.place.write("passphrase", PASSPHRASE);
         let location = format!("node://s1{directory}");
         operator.retry(&[
             "repository",
             "add",
-            "main",
+            REPOSITORY,
             &location,
             "--passphrase-file",
             &passphrase_file,
@@ -78,7 +81,7 @@ impl BackupLoad {
 
     fn back_up(&self, rows: &Ledger) {
         let before = rows.acknowledged();
-        let result = self.operator.run(&["backup", "--repository=main"]);
+        let result = self.operator.run(&["backup", "--repository", REPOSITORY]);
         let mut history = self.history.lock();
         match result {
             Ok(_) => {
@@ -136,7 +139,7 @@ impl BackupLoad {
 
     /// Checks that the faults left nothing behind that blocks backups. Call this after [`Self::check_restore`].
     pub fn check_recovered(&self) -> Result<()> {
-        self.operator.retry(&["backup", "--repository=main"])
+        self.operator.retry(&["backup", "--repository", REPOSITORY])
     }
 
     pub fn report(&self) -> Value {

@@ -4,8 +4,9 @@ use std::future::Future;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use prism_api::{ApiRequest, NodeCounts, PeerView, routes};
+use prism_api::{ApiRequest, NodeCounts, Page, PeerView, routes};
 use prism_client::{Client, ClientError, TlsOptions};
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use tokio::runtime::{Builder, Runtime};
 
@@ -101,13 +102,30 @@ impl ClusterClient {
         Err(last.context("there is a server")?.into())
     }
 
+    /// Sends a request to the first server that accepts it.
+    pub fn call<B: Clone, R: Clone + DeserializeOwned>(
+        &self,
+        request: ApiRequest<B, R>,
+    ) -> Result<R> {
+        let request = &request;
+        self.try_each(|c| async move { c.call(request.clone()).await })
+    }
+
+    /// Reads every page of a list.
+    pub fn list<T: Clone + DeserializeOwned>(
+        &self,
+        request: ApiRequest<(), Page<T>>,
+    ) -> Result<Vec<T>> {
+        let request = &request;
+        self.try_each(|c| async move { c.list(request.clone()).await })
+    }
+
     /// Lists the servers as the leader sees them.
     ///
     /// # Errors
     /// Fails if no server responds successfully.
     pub fn peers(&self) -> Result<Vec<PeerView>> {
-        let page = self.try_each(|c| async move { c.request(routes::PeerList).await })?;
-        Ok(serde_json::from_value(page["items"].clone())?)
+        self.list(routes::PeerList)
     }
 
     /// Counts the nodes by state.
@@ -115,8 +133,7 @@ impl ClusterClient {
     /// # Errors
     /// Fails if no server responds successfully.
     pub fn nodes(&self) -> Result<NodeCounts> {
-        let info = self.try_each(|c| async move { c.call(routes::ClusterGet).await })?;
-        Ok(info.nodes)
+        Ok(self.call(routes::ClusterGet)?.nodes)
     }
 
     /// Stops scheduling work on a node.

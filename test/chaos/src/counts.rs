@@ -40,7 +40,7 @@ struct FaultStats {
 pub struct Counts {
     seed: u64,
     /// The kinds of fault that the run must inject.
-    required: &'static [Fault],
+    required: Vec<Fault>,
     calls: BTreeMap<&'static str, OutcomeCounts>,
     errors: BTreeMap<String, u64>,
     faults: BTreeMap<Fault, FaultStats>,
@@ -56,7 +56,7 @@ pub struct Counts {
 
 impl Counts {
     /// Creates empty counters for a run that must inject the given faults.
-    pub fn new(seed: u64, required: &'static [Fault]) -> Self {
+    pub fn new(seed: u64, required: Vec<Fault>) -> Self {
         Self {
             seed,
             required,

@@ -11,8 +11,10 @@ use rustix::process::{Pid, Signal, kill_process};
 use crate::database::DatabaseFault;
 use crate::etcd::MEMBERS;
 use crate::member::Kind;
-use crate::site::{SERVERS, StoreBackend, TestCluster};
+use crate::site::{SERVERS, TestCluster};
+use crate::soak::SoakLoad;
 use crate::stateful::StatefulLoad;
+use crate::{archive, bucket, clock, revert};
 
 /// Exit code of a server after a failed fsync.
 const EXIT_DISK_FAILED: i32 = 70;
@@ -52,6 +54,18 @@ pub enum Fault {
     SyncFails,
     /// Delays each packet to and from a server or etcd member independently, which also reorders them.
     Delay,
+    /// Restarts a server from an earlier copy of its disk.
+    RevertServer,
+    /// Moves the wall clock of one node, or of all nodes, and then corrects it.
+    ClockJump,
+    /// Moves the leader's wall clock, and then corrects it.
+    ClockJumpLeader,
+    /// Corrupts, truncates or deletes a file of the backup repository.
+    DamageRepository,
+    /// Interrupts the bucket during a backup, which must still complete.
+    BucketOutage,
+    /// Makes the bucket fail until a condition reports the missing backup.
+    BucketDown,
     /// Kills an etcd member with SIGKILL and restarts it.
     KillEtcd,
     /// Kills two of the three etcd members, so that nothing commits until they restart.
@@ -66,70 +80,7 @@ pub enum Fault {
     Database(DatabaseFault),
 }
 
-/// The faults that apply to either store, plus the given ones.
-macro_rules! all_and {
-    ($($more:ident),*) => {
-        &[
-            Self::KillServer,
-            Self::KillLeader,
-            Self::KillWorker,
-            Self::PauseServer,
-            Self::PauseLeader,
-            Self::PauseWorker,
-            Self::Partition,
-            Self::IsolateLeader,
-            Self::OneWay,
-            Self::Flapping,
-            Self::CutWorker,
-            Self::RouterRestart,
-            Self::FullDisk,
-            Self::Delay,
-            Self::Database(DatabaseFault::Update),
-            Self::Database(DatabaseFault::UpdateKillLeader),
-            Self::Database(DatabaseFault::UpdateKillDaemon),
-            Self::Database(DatabaseFault::Drain),
-            Self::Database(DatabaseFault::KillDaemon),
-            Self::Database(DatabaseFault::KillNode),
-            Self::Database(DatabaseFault::Partition),
-            Self::Database(DatabaseFault::PartitionUpdate),
-            Self::Database(DatabaseFault::FullDisk),
-            $(Self::$more),*
-        ]
-    };
-}
-
-/// The faults of a one-minute run, plus one that is specific to the store.
-macro_rules! sample_and {
-    ($store:ident) => {
-        &[
-            Self::Database(DatabaseFault::UpdateKillLeader),
-            Self::Database(DatabaseFault::KillDaemon),
-            Self::Database(DatabaseFault::KillNode),
-            Self::Database(DatabaseFault::Drain),
-            Self::Database(DatabaseFault::FullDisk),
-            Self::PauseLeader,
-            Self::Partition,
-            Self::IsolateLeader,
-            Self::FullDisk,
-            Self::$store,
-        ]
-    };
-}
-
 impl Fault {
-    /// The kinds that a run must inject. A fault takes about eight seconds, so a one-minute run has a fixed sample.
-    /// With etcd, the servers have no log whose sync could fail.
-    pub const fn required_for(store: StoreBackend, minutes: u64) -> &'static [Self] {
-        match (store, minutes) {
-            (StoreBackend::Raft, 1) => sample_and![SyncFails],
-            (StoreBackend::Etcd, 1) => sample_and![KillEtcd],
-            (StoreBackend::Raft, _) => all_and![SyncFails],
-            (StoreBackend::Etcd, _) => {
-                all_and![KillEtcd, KillEtcds, PauseEtcd, PauseEtcds, CutEtcd]
-            }
-        }
-    }
-
     /// The fault's name in the report.
     pub const fn name(self) -> &'static str {
         match self {
@@ -148,6 +99,12 @@ impl Fault {
             Self::FullDisk => "full_disk",
             Self::SyncFails => "sync_fails",
             Self::Delay => "delay",
+            Self::RevertServer => "revert_server",
+            Self::ClockJump => "clock_jump",
+            Self::ClockJumpLeader => "clock_jump_leader",
+            Self::DamageRepository => "damage_repository",
+            Self::BucketOutage => "bucket_outage",
+            Self::BucketDown => "bucket_down",
             Self::KillEtcd => "kill_etcd",
             Self::KillEtcds => "kill_etcds",
             Self::PauseEtcd => "pause_etcd",
@@ -173,8 +130,10 @@ impl Fault {
         self,
         site: &mut TestCluster,
         load: &StatefulLoad,
+        soak: Option<&SoakLoad>,
         random: &mut Random,
     ) -> Result<String> {
+        let soak = soak.context("this fault needs backups");
         let index = match self {
             Self::KillLeader | Self::PauseLeader | Self::IsolateLeader => leader(site)?,
             Self::KillWorker | Self::PauseWorker | Self::CutWorker => worker(site, random),
@@ -198,6 +157,14 @@ impl Fault {
             Self::SyncFails => sync_fails(site, random, index)?,
             Self::Database(fault) => return fault.inject(site, load, random),
             Self::Delay => return delay(site, random),
+            Self::RevertServer => revert::server(site, random, index)?,
+            Self::ClockJump => return clock::jump_any(site, &soak?.archive, random),
+            Self::ClockJumpLeader => {
+                return clock::jump(site, &[leader(site)?], &soak?.archive, random);
+            }
+            Self::DamageRepository => return archive::damage_repository(site, soak?, random),
+            Self::BucketOutage => return bucket::interrupt_backup(soak?, random),
+            Self::BucketDown => return bucket::fail_until_reported(site, soak?, random),
             Self::KillEtcd => return kill_etcds(site, random, 1),
             Self::KillEtcds => return kill_etcds(site, random, 2),
             Self::PauseEtcd => return pause_etcds(site, random, 1),

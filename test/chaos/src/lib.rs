@@ -6,13 +6,17 @@
 #![forbid(unsafe_code)]
 
 pub mod agents;
+pub mod archive;
 mod backups;
+pub mod bucket;
+mod clock;
 mod cluster_client;
 mod counts;
 pub mod database;
 mod delay;
 mod etcd;
 mod fault;
+pub mod health;
 mod jobs;
 pub mod ledger;
 pub mod linear;
@@ -20,8 +24,10 @@ mod links;
 mod load;
 mod member;
 mod operator;
+mod plan;
 mod program;
 pub mod register;
+mod revert;
 mod run;
 mod sandbox;
 mod site;
@@ -31,5 +37,6 @@ pub mod trend;
 mod usage;
 mod usage_tables;
 
+pub use plan::FaultPlan;
 pub use run::run;
 pub use site::StoreBackend;

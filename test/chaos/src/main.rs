@@ -7,7 +7,7 @@ use std::os::unix::process::CommandExt;
 use std::process::{Command, ExitCode};
 
 use anyhow::{Context, Result, ensure};
-use prism_chaos::{StoreBackend, run};
+use prism_chaos::{FaultPlan, StoreBackend, run};
 use prism_e2e::chaos::SoakOptions;
 
 /// Environment variable set for the process inside the network namespace.
@@ -16,7 +16,7 @@ const IN_NAMESPACE_VAR: &str = "PRISM_CHAOS_INSIDE";
 fn main() -> ExitCode {
     match enter_namespace()
         .and_then(|()| parse_args())
-        .and_then(|(options, backend)| run(&options, backend))
+        .and_then(|(options, backend, plan)| run(&options, backend, &plan))
     {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,
@@ -48,24 +48,31 @@ fn enter_namespace() -> Result<()> {
     Err(error).context("starting unshare")
 }
 
-/// Parses the run options and `--store`. A run lasts ten minutes by default, and continues until
+/// Parses the run options, `--store` and `--faults`. A run lasts ten minutes by default, and continues until
 /// each kind of fault has been injected.
-fn parse_args() -> Result<(SoakOptions, StoreBackend)> {
-    let mut backend = StoreBackend::Raft;
-    let mut rest = Vec::new();
+fn parse_args() -> Result<(SoakOptions, StoreBackend, FaultPlan)> {
+    let (mut store, mut faults, mut rest) = (None, None, Vec::new());
     let mut args = std::env::args().skip(1);
     while let Some(arg) = args.next() {
-        let store = match arg.strip_prefix("--store") {
-            Some("") => args.next(),
-            Some(value) if value.starts_with('=') => Some(value[1..].to_owned()),
+        let (name, value) = arg.split_once('=').unzip();
+        let option = match name.unwrap_or(&arg) {
+            "--store" => &mut store,
+            "--faults" => &mut faults,
             _ => {
                 rest.push(arg);
                 continue;
             }
         };
-        let store = store.unwrap_or_default();
-        backend = StoreBackend::from_name(&store)
-            .with_context(|| format!("--store: expected raft or etcd, found {store:?}"))?;
+        let value = value.map(str::to_owned).or_else(|| args.next());
+        *option = Some(value.unwrap_or_default());
     }
-    Ok((SoakOptions::parse(rest, 10)?, backend))
+    let store = store.as_deref().unwrap_or("raft");
+    let backend = StoreBackend::from_name(store)
+        .with_context(|| format!("--store: expected raft or etcd, found {store:?}"))?;
+    let options = SoakOptions::parse(rest, 10)?;
+    let plan = match faults {
+        Some(names) => FaultPlan::select(backend, &names)?,
+        None => FaultPlan::new(backend, options.minutes),
+    };
+    Ok((options, backend, plan))
 }

@@ -33,7 +33,7 @@ pub struct Member {
     // Dropped in this order.
     /// The `prismd` process.
     pub program: Program,
-    /// Injects disk faults. Only servers have one.
+    /// Injects disk and clock faults. Workers have one only if their clocks are to jump.
     pub shim: Option<Shim>,
     /// The tmpfs that holds the member's data.
     pub disk: Tmpfs,

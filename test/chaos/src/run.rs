@@ -8,12 +8,14 @@ use anyhow::{Context, Result, anyhow, bail};
 use parking_lot::Mutex;
 use prism_e2e::chaos::{Random, SoakOptions};
 
+use crate::bucket::TestBucket;
 use crate::counts::Counts;
 use crate::database::service;
-use crate::fault::Fault;
+use crate::health;
 use crate::jobs::{self, Job};
 use crate::linear::{Span, Verdict, check};
 use crate::load::{self, Histories, Register};
+use crate::plan::FaultPlan;
 use crate::register::{Answer, Call, Operation};
 use crate::site::{StoreBackend, TestCluster};
 use crate::soak::SoakLoad;
@@ -30,18 +32,22 @@ const CONTEXT_CALLS: usize = 12;
 ///
 /// # Errors
 /// Fails if the cluster cannot be created on this machine.
-pub fn run(options: &SoakOptions, store: StoreBackend) -> Result<bool> {
+pub fn run(options: &SoakOptions, store: StoreBackend, plan: &FaultPlan) -> Result<bool> {
     service::programs()?;
+    if plan.needs_bucket() {
+        TestBucket::require_program()?;
+    }
     let mut random = options.random("chaos");
     let seed = random.seed();
     let minutes = options.minutes;
     println!("chaos: {minutes} minutes on {}, seed {seed}", store.name());
     let started = Instant::now();
-    let counts = Mutex::new(Counts::new(seed, Fault::required_for(store, minutes)));
-    let mut site = TestCluster::new(store).context("the cluster does not come about")?;
+    let counts = Mutex::new(Counts::new(seed, plan.faults.clone()));
+    let site = TestCluster::new(store, plan.moves_clocks());
+    let mut site = site.context("the cluster does not come about")?;
     println!("{:>4} s  all are there", started.elapsed().as_secs());
     let result = catch_unwind(AssertUnwindSafe(|| {
-        run_scenario(options, &mut site, &mut random, &counts)
+        run_scenario(minutes, plan, &mut site, &mut random, &counts)
     }));
     let result = result.unwrap_or_else(|_| Err(anyhow!("see the panic above")));
     let mut logs = site.logs();
@@ -63,8 +69,12 @@ pub fn run(options: &SoakOptions, store: StoreBackend) -> Result<bool> {
         return Ok(true);
     };
     let log_dir = save_logs(seed, &logs)?;
+    let faults = match *plan == FaultPlan::new(store, minutes) {
+        true => String::new(),
+        false => format!(" --faults {}", plan.names().join(",")),
+    };
     println!(
-        "chaos: FAILED: {failure}\nlogs: {log_dir}\nagain: cargo xtask chaos --store {} --minutes {minutes} --seed {seed}",
+        "chaos: FAILED: {failure}\nlogs: {log_dir}\nagain: cargo xtask chaos --store {} --minutes {minutes} --seed {seed}{faults}",
         store.name()
     );
     Ok(false)
@@ -82,14 +92,14 @@ fn save_logs(seed: u64, logs: &[(String, String)]) -> Result<String> {
 
 /// Runs the load, faults and checks on a started cluster.
 fn run_scenario(
-    options: &SoakOptions,
+    minutes: u64,
+    plan: &FaultPlan,
     site: &mut TestCluster,
     random: &mut Random,
     counts: &Mutex<Counts>,
 ) -> Result<()> {
     let data = StatefulLoad::deploy(site)?;
-    let minutes = options.minutes;
-    let soak = SoakLoad::deploy(site, minutes)?;
+    let soak = SoakLoad::deploy(site, plan, minutes)?;
     let soak = soak.as_ref();
     let histories = Histories::new(random.seed());
     let stop = AtomicBool::new(false);
@@ -112,7 +122,7 @@ fn run_scenario(
         let rng = Random::with_seed("jobs", random.next_u64());
         let submits = scope.spawn(|| jobs::client(&access, counts, rng, &stop));
         let fault_result = catch_unwind(AssertUnwindSafe(|| {
-            inject_faults(options, site, &data, soak, random, counts)
+            inject_faults(minutes, plan, site, &data, soak, random, counts)
         }));
         stop.store(true, Ordering::Relaxed);
         let fault_result = fault_result.unwrap_or_else(|_| Err(anyhow!("see the panic above")));
@@ -136,7 +146,7 @@ fn run_scenario(
         soak.map_or(Ok(()), |soak| soak.backups.unschedule())?;
         heal_and_verify(site, counts, &histories, &mut jobs)?;
         data.finish()?;
-        soak.map_or(Ok(()), SoakLoad::finish)
+        soak.map_or(Ok(()), |soak| soak.finish(site))
     });
     counts.lock().set_data(data.report());
     counts
@@ -148,7 +158,8 @@ fn run_scenario(
 
 /// Injects each kind of fault once, in seeded order, then random faults until the time is up.
 fn inject_faults(
-    options: &SoakOptions,
+    minutes: u64,
+    plan: &FaultPlan,
     site: &mut TestCluster,
     data: &StatefulLoad,
     soak: Option<&SoakLoad>,
@@ -156,11 +167,10 @@ fn inject_faults(
     counts: &Mutex<Counts>,
 ) -> Result<()> {
     let started = Instant::now();
-    let all = Fault::required_for(site.backend(), options.minutes);
-    let mut untried: Vec<Fault> = all.to_vec();
-    while !untried.is_empty() || started.elapsed() < Duration::from_secs(options.minutes * 60) {
+    let mut untried = plan.faults.clone();
+    while !untried.is_empty() || started.elapsed() < Duration::from_secs(minutes * 60) {
         let fault = match untried.len() as u64 {
-            0 => *random.choose(all),
+            0 => *random.choose(&plan.faults),
             n => untried.swap_remove(random.below(n) as usize),
         };
         let baseline = data.before_fault(fault.database())?;
@@ -170,14 +180,16 @@ fn inject_faults(
         }
         let injected_at = Instant::now();
         let target = fault
-            .inject(site, data, random)
-            .with_context(|| format!("{} was not given", fault.name()))?;
+            .inject(site, data, soak, random)
+            .with_context(|| format!("during {}", fault.name()))?;
         let took = injected_at.elapsed();
         let after = site
             .wait_until_writable()
             .with_context(|| format!("after {} of {target}", fault.name()))?;
         site.ensure_running()
             .and_then(|()| data.after_fault(fault.database(), &baseline))
+            .and_then(|()| health::wait_until_explained(site))
+            .and_then(|()| soak.map_or(Ok(()), |soak| soak.archive.check_round_trip()))
             .with_context(|| format!("after {} of {target}", fault.name()))?;
         let mut counts = counts.lock();
         counts.record_recovery(fault, after);

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use prism_api::{NodeCounts, PeerView};
 use prism_e2e::TestEnv;
+use prism_e2e::chaos::Shim;
 use prism_e2e::net::{Machine, connect_machines};
 use rustix::process::Signal;
 
@@ -128,11 +129,11 @@ fn start_etcd(holders: &TestEnv) -> Result<Vec<Etcd>> {
 }
 
 impl TestCluster {
-    /// Creates the network, bootstraps the cluster and waits until all nodes are ready.
+    /// Creates the network, bootstraps the cluster and waits until all nodes are ready. With `moves_clocks`, the workers get shims too.
     ///
     /// # Errors
     /// Fails if the host does not permit the setup or the cluster does not form.
-    pub fn new(backend: StoreBackend) -> Result<Self> {
+    pub fn new(backend: StoreBackend, moves_clocks: bool) -> Result<Self> {
         connect_machines(&[], BRIDGE_SETUP)?;
         let holders = TestEnv::new();
         let etcds = match backend {
@@ -163,6 +164,11 @@ impl TestCluster {
             let name = format!("w{}", DIRECT_WORKERS + n + 1);
             let addresses = ROUTER_ADDRESSES.iter().map(|a| (*a).to_owned()).collect();
             members.push(Member::new(Kind::NatWorker, name, addresses, machine)?);
+        }
+        if moves_clocks {
+            for worker in &mut members[SERVERS..] {
+                worker.shim = Some(Shim::new()?);
+            }
         }
         let mut cluster = Self {
             delay: None,

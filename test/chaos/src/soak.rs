@@ -7,10 +7,14 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use crate::agents::AgentLoad;
+use crate::archive::ArchiveLoad;
 use crate::backups::BackupLoad;
+use crate::bucket::TestBucket;
+use crate::health;
 use crate::jobs::{JOBS_KEPT, RETENTION_AGE};
 use crate::ledger::Ledger;
 use crate::operator::Operator;
+use crate::plan::FaultPlan;
 use crate::site::TestCluster;
 use crate::usage::ResourceHistory;
 
@@ -21,24 +25,38 @@ pub const VERDICT_MINUTES_MIN: u64 = 30;
 pub struct SoakLoad {
     agents: AgentLoad,
     pub backups: BackupLoad,
+    pub archive: ArchiveLoad,
+    /// Only in runs with a fault of the bucket.
+    pub bucket: Option<TestBucket>,
     pub usage: Mutex<ResourceHistory>,
     must_level_off: bool,
 }
 
 impl SoakLoad {
-    /// Returns `None` for a one-minute run.
-    pub fn deploy(site: &TestCluster, minutes: u64) -> Result<Option<Self>> {
-        if minutes == 1 {
+    /// Returns `None` for the one-minute sample.
+    pub fn deploy(site: &TestCluster, plan: &FaultPlan, minutes: u64) -> Result<Option<Self>> {
+        if plan.is_sample {
             return Ok(None);
         }
         let keep = format!("--keep-jobs={JOBS_KEPT}");
         let age = format!("--keep={}m", RETENTION_AGE.as_secs() / 60);
-        Operator::new(&site.access).retry(&["namespace", "set", "default", &keep, &age])?;
+        let mut args = vec!["namespace", "set", "default", &keep];
+        // Ages follow the wall clock, so a jump would expire jobs before their results are checked.
+        args.extend((!plan.moves_clocks()).then_some(age.as_str()));
+        Operator::new(&site.access).retry(&args)?;
+        let agents = AgentLoad::deploy(&site.access)?;
+        let backups = BackupLoad::deploy(&site.access)?;
+        let archive = ArchiveLoad::deploy(&site.access)?;
+        let bucket = plan
+            .needs_bucket()
+            .then(|| TestBucket::deploy(&archive.client));
         Ok(Some(Self {
-            agents: AgentLoad::deploy(&site.access)?,
-            backups: BackupLoad::deploy(&site.access)?,
+            agents,
+            backups,
+            bucket: bucket.transpose()?,
+            archive,
             usage: Mutex::new(ResourceHistory::start()),
-            must_level_off: minutes >= VERDICT_MINUTES_MIN,
+            must_level_off: minutes >= VERDICT_MINUTES_MIN && !plan.moves_clocks(),
         }))
     }
 
@@ -50,8 +68,8 @@ impl SoakLoad {
         });
     }
 
-    /// Checks the agents, the backups and the resource use. Reports every failure, because a run is slow to repeat.
-    pub fn finish(&self) -> Result<()> {
+    /// Checks the agents, the backups, the conditions and the resource use. Reports every failure, because a run is slow to repeat.
+    pub fn finish(&self, site: &TestCluster) -> Result<()> {
         let mut failures = match self.must_level_off {
             true => self.usage.lock().failures(),
             false => Vec::new(),
@@ -64,6 +82,7 @@ impl SoakLoad {
             self.backups
                 .check_recovered()
                 .context("backing up after the faults"),
+            health::wait_until_clear(site),
         ];
         let errors = results.into_iter().filter_map(Result::err);
         failures.extend(errors.map(|error| format!("{error:#}")));
@@ -75,6 +94,7 @@ impl SoakLoad {
         json!({
             "agents": self.agents.report(),
             "backups": self.backups.report(),
+            "archive": self.archive.report(),
             "usage": self.usage.lock().report(),
             "must_level_off": self.must_level_off,
         })

@@ -21,6 +21,8 @@ pub struct StatefulLoad {
     pub rows: RowClient,
     /// The index of the member that holds the data.
     pub node: usize,
+    /// No file is written to the running sandbox while another thread holds this lock.
+    pub file_gate: Mutex<()>,
     /// The running sandbox comes first.
     sandboxes: Vec<TestSandbox>,
     volume_directories: Vec<PathBuf>,
@@ -59,6 +61,7 @@ impl StatefulLoad {
             operator,
             rows,
             node: node.with_context(|| format!("the database runs on the unknown node {name}"))?,
+            file_gate: Mutex::default(),
             sandboxes,
             volume_directories: members
                 .map(|member| member.data().join("worker/volumes"))
@@ -70,8 +73,10 @@ impl StatefulLoad {
     /// Writes files to the running sandbox until `stop` is set.
     pub fn write_files_until(&self, stop: &AtomicBool) {
         while !stop.load(Ordering::Relaxed) {
+            let open = self.file_gate.lock();
             // Writes may fail during a fault. `before_fault` requires them to resume.
             let _ = self.sandboxes[0].write(&self.operator);
+            drop(open);
             std::thread::sleep(Duration::from_secs(1));
         }
     }
@@ -82,7 +87,7 @@ impl StatefulLoad {
             self.check_sandboxes(|sandbox| sandbox.prepare(&self.operator))?;
         }
         Ok(CountersBeforeFault {
-            starts: self.events().starts(),
+            starts: self.database_starts(),
             failed_writes: self.rows.failed_writes.load(Ordering::Relaxed),
             disk_errors: self.rows.disk_errors.load(Ordering::Relaxed),
         })
@@ -99,7 +104,7 @@ impl StatefulLoad {
         self.events().check()?;
         let effect = FaultEffect {
             rows_after: resumed?,
-            starts: self.events().starts() - before.starts,
+            starts: self.database_starts() - before.starts,
             failed_writes: self.rows.failed_writes.load(Ordering::Relaxed) - before.failed_writes,
             disk_errors: self.rows.disk_errors.load(Ordering::Relaxed) - before.disk_errors,
         };
@@ -108,7 +113,7 @@ impl StatefulLoad {
     }
 
     /// Returns the number of rows acknowledged since the database was seen to be ready.
-    fn wait_for_rows(&self) -> Result<usize> {
+    pub fn wait_for_rows(&self) -> Result<usize> {
         eventually("the database to be ready", || {
             service::ready_node(&self.operator)
         })?;
@@ -147,6 +152,10 @@ impl StatefulLoad {
         ledger::check(&acknowledged, &stored).context("in the database")
     }
 
+    pub fn database_starts(&self) -> usize {
+        self.events().starts()
+    }
+
     fn events(&self) -> MutexGuard<'_, VolumeEvents> {
         let mut events = self.events.lock();
         for directory in &self.volume_directories {
@@ -176,7 +185,7 @@ impl StatefulLoad {
             "rows_acknowledged": self.rows.ledger.count(),
             "inserts_failed": self.rows.failed_writes.load(Ordering::Relaxed),
             "inserts_refused_for_space": self.rows.disk_errors.load(Ordering::Relaxed),
-            "database_starts": self.events().starts(),
+            "database_starts": self.database_starts(),
             "sandbox_files_acknowledged": files,
         })
     }
@@ -199,6 +208,8 @@ pub fn diagnostics(site: &TestCluster) -> Vec<(String, String)> {
         ),
         log("agents", &["agent", "ls", "-o", "json"]),
         log("backups", &["volume", "operations", "-o", "json"]),
+        log("info", &["info", "-o", "json"]),
+        log("events", &["events"]),
         log("sandboxes", &["sandbox", "ls", "-a", "-o", "json"]),
     ]
 }

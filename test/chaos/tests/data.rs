@@ -72,6 +72,7 @@ fn a_fault_that_misses_the_database_is_reported() {
         DatabaseFault::Partition,
         DatabaseFault::PartitionUpdate,
         DatabaseFault::FullDisk,
+        DatabaseFault::RevertDisk,
     ] {
         assert_eq!(
             UNDISTURBED.check(Some(fault)),

@@ -141,7 +141,10 @@ pub fn chaos(session: &Session<'_>) -> Result<Outcome> {
         // The default tier injects the same faults each time; longer runs explore.
         command.args(["--seed", "1"]);
     }
-    let needs = Needs::of(&["root", "iptables", "postgres", "procps"])?;
+    let mut needs = Needs::of(&["root", "iptables", "postgres", "procps"])?;
+    if minutes > 1 {
+        needs = needs.and(&["minio"])?;
+    }
     session.with_tools("chaos", 1, &needs, |view| {
         let limit = Duration::from_secs((minutes + 20) * 60);
         let ended = session.run_within(&mut view.confine(&command), limit)?;

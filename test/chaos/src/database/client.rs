@@ -51,6 +51,8 @@ pub struct RowClient {
     pub disk_errors: AtomicUsize,
     /// Makes rows large, so that the table soon needs more disk space.
     pub pad_rows: AtomicBool,
+    /// No row is inserted while another thread holds this lock.
+    pub gate: Mutex<()>,
     hosts: Vec<String>,
     sessions: AtomicUsize,
     last_error: Mutex<String>,
@@ -94,6 +96,7 @@ impl RowClient {
         while !stop.load(Ordering::Relaxed) {
             let padding = PADDING_BYTES * usize::from(self.pad_rows.load(Ordering::Relaxed));
             self.ledger.write(|number, content| {
+                let _open = self.gate.lock();
                 let sql = format!(
                     "INSERT INTO writes VALUES ({number}, '{content}', repeat('x', {padding}))"
                 );

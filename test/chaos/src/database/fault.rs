@@ -21,6 +21,8 @@ pub enum DatabaseFault {
     PartitionUpdate,
     /// The node's disk is full until PostgreSQL refuses a row.
     FullDisk,
+    /// The node restarts from a copy of its disk that predates the volume's latest backup.
+    RevertDisk,
 }
 
 /// What happened to the database between a fault's start and the recovery.
@@ -63,6 +65,7 @@ impl DatabaseFault {
             Self::Partition => "db_partition",
             Self::PartitionUpdate => "db_partition_update",
             Self::FullDisk => "db_full_disk",
+            Self::RevertDisk => "db_revert_disk",
         }
     }
 }
@@ -83,7 +86,8 @@ impl FaultEffect {
                 | DatabaseFault::UpdateKillDaemon
                 | DatabaseFault::PartitionUpdate
                 | DatabaseFault::Drain
-                | DatabaseFault::KillNode,
+                | DatabaseFault::KillNode
+                | DatabaseFault::RevertDisk,
             ) => (self.starts > 0, true),
         };
         if self.rows_after == 0 {

@@ -8,6 +8,7 @@ use prism_e2e::chaos::Random;
 use super::{DatabaseFault, service};
 use crate::fault::{heal_after_drop, hold, kill, leader};
 use crate::operator::eventually;
+use crate::revert;
 use crate::site::TestCluster;
 use crate::stateful::StatefulLoad;
 
@@ -57,6 +58,10 @@ impl DatabaseFault {
                 heal_after_drop(site)?;
             }
             Self::FullDisk => fill_disk(site, load, random)?,
+            Self::RevertDisk => {
+                let remedy = revert::database_node(site, load, random)?;
+                return Ok(format!("{name} ({remedy})"));
+            }
         }
         Ok(name)
     }

@@ -7,6 +7,7 @@ use super::START_SCRIPT;
 use crate::operator::Operator;
 
 pub const NAME: &str = "db";
+pub const VOLUME: &str = "rows";
 pub const PORT: u16 = 5432;
 
 /// Returns the directory with PostgreSQL's server programs.
@@ -30,7 +31,7 @@ pub fn apply(operator: &Operator, release: u64) -> Result<()> {
         "command": ["sh", "-c", START_SCRIPT, "start", "/data"],
         "user": "user",
         "env": {"PATH": format!("{}:/usr/bin:/bin", programs()?), "RELEASE": release.to_string()},
-        "volumes": [{"name": "rows", "at": "/data", "size": "128Mi", "keep": true}],
+        "volumes": [{"name": VOLUME, "at": "/data", "size": "128Mi", "keep": true}],
         // Several nodes qualify, so only the volume keeps the database in place. Those behind NAT cannot be cut off singly.
         "constraints": {"node.name": ["w1", "w2", "w3"]},
         "publish": format!("0.0.0.0:{PORT}:{PORT}"),

@@ -5,10 +5,14 @@ use std::time::Duration;
 
 use prism_api::{ClusterDataItem, ClusterDataReport};
 use prism_control::Control;
-use prism_state::{BackupCommand, DataPlan, DataSubject, OperationRecord, Origin};
+use prism_state::{
+    BackupCommand, DataPlan, DataSubject, IdempotencyKey, OperationRecord, Origin, Reply,
+};
 use prism_types::{Id, Reason, Rejection, TimeMs};
+use sha2::{Digest, Sha256};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
+const FORGOTTEN: &str = "the result of an earlier request with this idempotency key is no longer known; see `prismctl volume backups`";
 
 /// The time of each subject's data, or why it was not copied.
 #[derive(Debug, Default)]
@@ -18,7 +22,8 @@ pub struct DataResults {
 }
 
 impl DataResults {
-    /// Queues a plan's operations. One that is refused does not stop the others.
+    /// Queues a plan's operations. One that is refused does not stop the others. A repeated `key`
+    /// returns the operations that it has already queued.
     ///
     /// # Errors
     /// Fails if the leader changes.
@@ -26,6 +31,7 @@ impl DataResults {
         &mut self,
         control: &Control,
         plan: DataPlan,
+        key: Option<&IdempotencyKey>,
         origin: Option<Origin>,
     ) -> Result<Vec<Id>, Rejection> {
         self.subjects
@@ -34,18 +40,21 @@ impl DataResults {
         for request in plan.requests {
             let (time, entropy) = control.new_id_parts();
             let (id, subjects) = (Id::new(time, entropy), request.subjects.clone());
+            let key = key.map(|it| operation_key(it, &subjects));
             let command = BackupCommand::Request(id, Box::new(request));
             match control
-                .propose_for(command.into(), None, origin.clone())
+                .propose_for(command.into(), key, origin.clone())
                 .await
             {
+                Ok(Reply::OperationCreated { id: first }) if first != id => {
+                    match control.read(|state| state.operation(first).is_some()).await {
+                        true => ids.push(first),
+                        false => self.fail(subjects, FORGOTTEN),
+                    }
+                }
                 Ok(_) => ids.push(id),
                 Err(error) if error.reason == Reason::NotLeader => return Err(error),
-                Err(error) => self.subjects.extend(
-                    subjects
-                        .into_iter()
-                        .map(|it| (it, Err(error.message.clone()))),
-                ),
+                Err(error) => self.fail(subjects, &error.message),
             }
         }
         Ok(ids)
@@ -72,6 +81,11 @@ impl DataResults {
                 .await;
         }
         Ok(())
+    }
+
+    fn fail(&mut self, subjects: Vec<DataSubject>, why: &str) {
+        let failures = subjects.into_iter().map(|it| (it, Err(why.to_owned())));
+        self.subjects.extend(failures);
     }
 
     fn record(&mut self, operation: &OperationRecord) {
@@ -116,6 +130,18 @@ impl DataResults {
                 result,
             ));
         }
+    }
+}
+
+/// A key stores one reply, so each operation of a request needs its own.
+fn operation_key(request: &IdempotencyKey, subjects: &[DataSubject]) -> IdempotencyKey {
+    let mut hasher = Sha256::new_with_prefix(request.key.as_bytes());
+    for subject in subjects {
+        hasher.update(format!("\0{}", subject.key()));
+    }
+    IdempotencyKey {
+        key: format!("operation:{}", hex::encode(hasher.finalize())).into(),
+        request_digest: request.request_digest,
     }
 }
 

@@ -97,6 +97,21 @@ async fn a_retried_restore_returns_its_operation_although_it_used_up_the_quota()
 }
 
 #[tokio::test]
+async fn a_retried_cluster_backup_returns_the_operations_that_it_has_queued() {
+    let api = Api::start().await;
+    let operations = async |key: &str| {
+        let request = Request::post("/api/v1/cluster/backup/r?detach=true", "");
+        let response = api.send(request.header("idempotency-key", key)).await;
+        response.ok().json()["operations"].take()
+    };
+    let first = operations("a").await;
+    assert_eq!(first.as_array().unwrap().len(), 2);
+    assert_ne!(first[0], first[1]);
+    assert_eq!(operations("a").await, first);
+    assert_ne!(operations("b").await, first);
+}
+
+#[tokio::test]
 async fn unfinished_operations_count_towards_the_quota() {
     let api = Api::start().await;
     api.put("namespaces/default", r#"{"disk": "20Mi"}"#)

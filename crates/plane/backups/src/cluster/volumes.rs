@@ -104,7 +104,7 @@ pub(super) async fn recover(
     results.wait(control, control.read(earlier).await).await?;
     results.forget_failures();
     let plan = control.read(State::plan_cluster_recovery).await;
-    let started = results.request(control, plan, None).await?;
+    let started = results.request(control, plan, None, None).await?;
     results.wait(control, started).await?;
     results.add_to(report);
     control.read(|state| add_gaps(state, point, report)).await;

@@ -84,7 +84,10 @@ async fn back_up_to_repository(app: &App, request: &ApiRequest) -> ApiResult<Res
         crate::cluster_data::DataResults::default(),
         prism_api::ClusterDataReport::default(),
     );
-    let ids = results.request(control, plan, request.origin()).await?;
+    // Queued operations continue under the next leader.
+    request.effect.mark();
+    let (key, origin) = (request.key.as_ref(), request.origin());
+    let ids = results.request(control, plan, key, origin).await?;
     report.operations = ids.iter().map(ToString::to_string).collect();
     if request.query.flag("detach") {
         report.warnings = control

@@ -1,7 +1,9 @@
 //! Tests that an app's database is not discarded without consent, and that a new volume keeps it.
 
 use prism_e2e::cluster::{LOOPBACK, Worker, nodes, token};
+use prism_e2e::dashboard::Visitor;
 use prism_e2e::{Server, until};
+use prism_test_kit::long;
 use serde_json::{Value, json};
 
 /// Writes a row when it is told to stop, and leaves that row in the write-ahead log.
@@ -127,4 +129,61 @@ fn a_drain_needs_consent_for_a_database_and_names_other_files() {
     let notes = server.ctl(&accepted).expect(0).stderr;
     assert!(notes.contains("database /work/db.sqlite3"), "{notes}");
     assert_eq!(notes.matches("/work/upload").count(), 1, "{notes}");
+}
+
+#[test]
+fn removing_an_app_with_a_database_needs_consent_or_volumes() {
+    let server = Server::start();
+    for flag in ["--accept-data-loss", "--volumes"] {
+        running_app(&server);
+        let refusal = server.ctl(&["workload", "rm", "shop"]).expect(1).stderr;
+        assert!(refusal.contains("--volume /work/db.sqlite3"), "{refusal}");
+        let notes = server
+            .ctl(&["workload", "rm", "shop", flag])
+            .expect(0)
+            .stderr;
+        assert!(notes.contains("database /work/db.sqlite3"), "{notes}");
+    }
+}
+
+#[test]
+fn the_dashboard_asks_before_it_discards_a_database() {
+    let server = Server::start();
+    running_app(&server);
+    let (visitor, node) = (
+        Visitor::log_in(server.api()),
+        nodes(&server)[0]["name"].clone(),
+    );
+    let drain = format!("/ui/nodes/{}/drain", node.as_str().expect("a name"));
+    let page = visitor.post(&drain, "minutes=7").expect(409).text();
+    assert!(page.contains("--volume /work/db.sqlite3"), "{page}");
+    assert!(page.contains(r#"name="minutes" value="7""#), "{page}");
+    let delete = "/ui/workloads/shop/delete";
+    visitor.post(delete, "").expect(409);
+    for path in [&drain, delete] {
+        visitor.post(path, "accept_data_loss=true").expect(303);
+    }
+}
+
+#[test]
+#[long]
+fn an_app_scales_to_zero_only_without_a_database() {
+    let server = Server::start();
+    let mut spec = running_app(&server);
+    let idle_queue = json!({"job": "absent", "per_replica": 1});
+    spec["scale"] = json!({"min": 0, "max": 1, "queue": idle_queue, "cooldown": "1s"});
+    apply(&server, &spec, &[], 0);
+    until("the condition", || {
+        let conditions = server.api().get("/api/v1/cluster").text();
+        conditions
+            .contains("--volume /work/db.sqlite3")
+            .then_some(())
+    });
+    assert_eq!(query(&server, "shop", &["select * from notes"]), "first");
+    let remove = ["exec", "workload/shop", "--", "sh", "-c", "rm db.sqlite3*"];
+    server.ctl(&remove).expect(0);
+    until("the app to scale to zero", || {
+        let workload = server.api().get("/api/v1/workloads/shop").json();
+        (workload["replicas"] == 0).then_some(())
+    });
 }

@@ -35,6 +35,12 @@ pub struct ScaleHistory {
 }
 
 impl ScaleHistory {
+    /// Notes that the last command was not proposed, so that the next call can return it again
+    /// without another cool-down.
+    pub fn withdraw(&mut self, current_replicas: u32) {
+        self.replicas = Some(current_replicas);
+    }
+
     /// Whether requests keep a workload awake, or wake it.
     fn is_in_use(
         &mut self,
@@ -69,7 +75,8 @@ impl ScaleHistory {
 /// Returns the command that scales a workload, if one is due.
 ///
 /// Changes are one cool-down apart, except for waking, sleeping and growth in open requests. Scaling
-/// down follows the highest demand of the last cool-down, and waits for a rollout to finish.
+/// down follows the highest demand of the last cool-down, and waits for a rollout to finish. It
+/// stops at a replica that is known to have a database outside volumes.
 pub fn autoscale(
     state: &State,
     id: WorkloadId,
@@ -115,6 +122,10 @@ pub fn autoscale(
     } else {
         return None;
     };
+    let replicas = replicas.max(state.replicas_for_databases(id).min(limit(current)));
+    if replicas == current {
+        return None;
+    }
     history.replicas = Some(replicas);
     Some(Command::Workload(WorkloadCommand::Autoscale {
         id,

@@ -161,3 +161,14 @@ fn an_update_wakes_a_sleeping_workload_to_test_the_revision() {
     cluster.roll_out(on_demand("crash"));
     assert_eq!(cluster.serving(), [(0, "a")]);
 }
+
+#[test]
+fn scaling_down_stops_at_a_replica_with_a_database() {
+    let scale = "replicas: 4\nscale: {min: 1, max: 4, cpu: 50, cooldown: 20s}";
+    let mut cluster = TestCluster::running(&[8], crate::own_files::app("a", scale));
+    cluster.find_databases_in(&[1]);
+    assert_eq!(replicas_after(&mut cluster, Some(1.0), 90), 2);
+    assert!(cluster.hold_message().unwrap().contains("/data/orders.db"));
+    cluster.find_databases_in(&[]);
+    assert_eq!(replicas_after(&mut cluster, Some(1.0), 90), 1);
+}

@@ -3,12 +3,14 @@
 use std::sync::Arc;
 
 use prism_spec::{NamedVolume, VolumePath, WorkloadSpec};
-use prism_state::{OwnFilesVerdict, SurveyedReplica, WorkloadChange};
+use prism_state::{
+    ClusterCommand, Command, OwnFilesVerdict, SurveyedReplica, WorkloadChange, WorkloadCommand,
+};
 use prism_types::{Bytes, DatabaseKind, FileSample, OwnDatabase, OwnFiles, RolloutPhase};
 
 use crate::cluster::*;
 
-fn app(program: &str, fields: &str) -> WorkloadSpec {
+pub fn app(program: &str, fields: &str) -> WorkloadSpec {
     spec_with(program, &format!("labels: {{deploy/origin: x}}\n{fields}"))
 }
 
@@ -38,6 +40,24 @@ fn database(kind: DatabaseKind, path: &str, directory: Option<&str>) -> Option<O
 
 fn orders() -> Option<OwnFiles> {
     database(DatabaseKind::Sqlite, "/data/orders.db", Some("/data"))
+}
+
+impl TestCluster {
+    /// Plays the leader's survey, in which only the replicas in these slots have a database.
+    pub fn find_databases_in(&mut self, slots: &[u32]) {
+        for replica in self.state.protected_above(WORKLOAD, 0) {
+            let files = orders().filter(|_| slots.contains(&replica.slot));
+            self.run(Command::Workload(WorkloadCommand::RecordDatabases {
+                id: replica.id,
+                databases: files.unwrap_or_default().databases,
+            }));
+        }
+    }
+
+    pub fn hold_message(&self) -> Option<String> {
+        let condition = self.state.held_replica_conditions().pop();
+        condition.map(|it| it.message)
+    }
 }
 
 /// The verdict on an update whose replicas all have `files`, and its losses as text.
@@ -189,4 +209,38 @@ fn a_requested_rollback_keeps_the_new_volume() {
     cluster.change(WorkloadChange::Rollback { to: None });
     cluster.settle();
     assert_serves_old_code_with_volume(&cluster);
+}
+
+/// An app that was stopped on node 0, and started after that node was cordoned.
+fn started_beside_its_files() -> TestCluster {
+    let mut cluster = TestCluster::running(&[8, 8], app("a", ""));
+    cluster.find_databases_in(&[]);
+    cluster.change(WorkloadChange::Stop);
+    cluster.settle();
+    cluster.run(Command::Cluster(ClusterCommand::Cordon {
+        id: node(0),
+        on: true,
+    }));
+    cluster.change(WorkloadChange::Start);
+    cluster.settle();
+    cluster
+}
+
+#[test]
+fn a_stopped_app_with_a_database_starts_only_on_its_node() {
+    let mut cluster = started_beside_its_files();
+    cluster.find_databases_in(&[0]);
+    cluster.settle();
+    assert_eq!(cluster.ready().count(), 0);
+    assert!(cluster.hold_message().unwrap().contains("--volume /data"));
+    assert_eq!(cluster.state.discarded_by_removal(WORKLOAD).len(), 1);
+}
+
+#[test]
+fn a_stopped_app_without_a_database_moves_once_its_node_has_answered() {
+    let mut cluster = started_beside_its_files();
+    assert_eq!(cluster.state.replicas_to_survey().len(), 1);
+    cluster.find_databases_in(&[]);
+    cluster.settle();
+    assert_eq!((cluster.ready_on(1), cluster.hold_message()), (1, None));
 }

@@ -81,6 +81,8 @@ crate::named_enum! {
         BackupDamaged = "backup_damaged",
         /// A schedule leaves out data that it cannot back up.
         BackupIncomplete = "backup_incomplete",
+        /// An app's replica is not scaled away or moved, because it has a database outside volumes.
+        AppDatabase = "app_database",
     }
 }
 

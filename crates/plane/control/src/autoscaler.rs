@@ -6,12 +6,12 @@ use std::time::Duration;
 use prism_background::{CallFailure, CallOutcome};
 use prism_controllers::{ScaleHistory, ScaleMetrics, autoscale};
 use prism_protocol::{InstanceUsage, rpc};
-use prism_state::State;
+use prism_state::{Command, DiscardedReplica, State, WorkloadCommand};
 use prism_types::{ConditionKind, InstanceId, NodeId, WorkloadId};
 use tokio::sync::Mutex;
 
-use crate::Control;
 use crate::cpu_meter::{CpuMeter, SampledRun, choose_sample};
+use crate::{Control, held_replicas};
 
 /// Pause between two batches.
 const INTERVAL: Duration = Duration::from_secs(2);
@@ -52,7 +52,10 @@ async fn measure(control: &Control, histories: &ScaleHistories) {
             let mut outcome = Ok(());
             for (id, sample) in samples {
                 let cpu = meters.entry(id).or_default().update(&sample, &usage);
-                outcome = outcome.and(scale(control, histories, id, cpu).await);
+                let scaled = scale(control, histories, id, cpu).await;
+                let context =
+                    |error: CallFailure| error.context(format!("cannot scale workload {id}"));
+                outcome = outcome.and(scaled.map_err(context));
             }
             outcome
         };
@@ -70,19 +73,37 @@ async fn wake(control: &Control, histories: &ScaleHistories) {
         let round = async {
             for id in due {
                 // No later round may come to clear a condition, and `measure` repeats the decision.
-                let _repeated = scale(control, histories, id, None).await;
+                let _repeated = try_scale(control, histories, id, None, &[]).await;
             }
         };
         runner.round_infallible(round).await;
     }
 }
 
+/// Scales a workload, after looking for databases in the replicas that it would lose.
 async fn scale(
     control: &Control,
     histories: &ScaleHistories,
     id: WorkloadId,
     cpu_percent: Option<f64>,
 ) -> CallOutcome {
+    let at_risk = try_scale(control, histories, id, cpu_percent, &[]).await?;
+    if !at_risk.is_empty() {
+        held_replicas::record_databases(control, &at_risk).await?;
+        try_scale(control, histories, id, cpu_percent, &at_risk).await?;
+    }
+    Ok(())
+}
+
+/// Proposes the count that is due. If that would remove an app's replicas other than `surveyed`,
+/// it returns them instead, so that the histories are not locked while their nodes answer.
+async fn try_scale(
+    control: &Control,
+    histories: &ScaleHistories,
+    id: WorkloadId,
+    cpu_percent: Option<f64>,
+    surveyed: &[DiscardedReplica],
+) -> CallOutcome<Vec<DiscardedReplica>> {
     // Held until the commit, so that the next decision sees this one.
     let mut histories = histories.lock().await;
     let history = histories.entry(id).or_default();
@@ -93,15 +114,29 @@ async fn scale(
             open_requests,
             active,
         };
-        autoscale(state, id, metrics, history, control.now())
+        let current = state.workload(id)?.replicas;
+        let command = autoscale(state, id, metrics, history, control.now())?;
+        let mut at_risk = match &command {
+            Command::Workload(WorkloadCommand::Autoscale { replicas, .. })
+                if *replicas < current =>
+            {
+                state.protected_above(id, *replicas)
+            }
+            _ => Vec::new(),
+        };
+        at_risk.retain(|it| surveyed.iter().all(|other| other.id != it.id));
+        if !at_risk.is_empty() {
+            history.withdraw(current);
+        }
+        Some((command, at_risk))
     };
-    if let Some(command) = control.read(decide).await {
-        let result = control.propose(command, None).await;
-        result.map_err(|error| {
-            CallFailure::from(error).context(format!("cannot scale workload {id}"))
-        })?;
+    let Some((command, at_risk)) = control.read(decide).await else {
+        return Ok(Vec::new());
+    };
+    if at_risk.is_empty() {
+        control.propose(command, None).await?;
     }
-    Ok(())
+    Ok(at_risk)
 }
 
 /// In id order.

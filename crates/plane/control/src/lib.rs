@@ -27,6 +27,7 @@ mod data_format;
 mod data_tasks;
 mod error;
 mod handle;
+mod held_replicas;
 #[doc(hidden)]
 pub mod internals;
 mod leader;
@@ -34,6 +35,7 @@ mod leader_state;
 mod log_handover;
 mod metering;
 mod object_sources;
+mod own_files;
 mod program_backup;
 mod replication;
 mod restore;
@@ -78,6 +80,7 @@ pub use leader::{
 };
 pub use leader_state::{LeaderState, LeaderWatch};
 pub use log_handover::log_handover_service;
+pub use own_files::FileSurvey;
 pub use prism_scheduler::Weights as ScoreWeights;
 pub use restore::{RestoreOutcome, Source};
 pub use results::{results_page, sweep_rows};

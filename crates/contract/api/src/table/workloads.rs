@@ -76,6 +76,7 @@ declare_routes! {
                 ParamKind::Flag,
                 "Also delete its managed volumes; needs the verb `delete` on volumes",
             ),
+            ACCEPT_DATA_LOSS,
         ])
         .etag();
 

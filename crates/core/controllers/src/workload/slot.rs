@@ -114,7 +114,10 @@ impl<'a> WorkloadReconciler<'a> {
         if instance.state != InstanceState::Pending || node == slot.node {
             return false;
         }
-        // A restarted instance waits for its previous node only while that node has capacity.
+        if slot.node.is_none() && self.state.is_held_replica(instance) {
+            return false;
+        }
+        // Any other restarted instance waits for its previous node only while that node has capacity.
         self.check_again();
         // The scheduler may refuse a node for its load, and a pool has other nodes to offer.
         let is_misplaced = slot.node.is_some()
@@ -191,6 +194,7 @@ impl<'a> WorkloadReconciler<'a> {
             {
                 let can_resume = match slot.node {
                     Some(node) => stopped.node == Some(node),
+                    None if self.state.is_held_replica(stopped) => true,
                     None => self.node_of(stopped).is_some_and(Node::is_schedulable),
                 };
                 if can_resume && stopped.is_kept() {

@@ -236,3 +236,47 @@ fn work_that_is_tied_to_its_node_is_refused_with_the_reason() {
         assert!(error.message.contains(fix), "{error}");
     }
 }
+
+/// An app whose second replica is on node 8, and has a database there.
+fn with_borrowed_database(pool: &str) -> TestCluster {
+    let app = crate::own_files::app("v1", "replicas: 2\npools: p");
+    let mut cluster = cluster_with(1, pool, app);
+    cluster.add_machine(8);
+    cluster.find_databases_in(&[1]);
+    cluster
+}
+
+#[test]
+fn a_replica_with_a_database_does_not_move_home() {
+    let mut cluster = with_borrowed_database("max: 1");
+    cluster.register(1, 2);
+    cluster.settle();
+    assert_eq!(cluster.ready_on(8), 1);
+    assert!(cluster.hold_message().unwrap().contains("max_lifetime"));
+    cluster.find_databases_in(&[]);
+    cluster.settle();
+    assert_eq!((cluster.ready_on(8), cluster.hold_message()), (0, None));
+}
+
+#[test]
+fn a_machine_with_a_database_outlasts_a_lower_maximum_but_not_its_pool() {
+    let mut cluster = with_borrowed_database("max: 1");
+    cluster.run(apply("p", "max: 0"));
+    cluster.steps(20);
+    assert_eq!(cluster.phases(), [MachinePhase::Ready]);
+    let (pool, force) = (name("p"), false);
+    cluster.pool_command(PoolCommand::Delete { pool, force });
+    cluster.steps(20);
+    assert_eq!(cluster.phases(), [MachinePhase::Draining]);
+}
+
+#[test]
+fn a_machine_with_a_stopped_apps_database_is_not_idle() {
+    let mut cluster = with_borrowed_database("max: 1\nidle_timeout: 5s");
+    cluster.change(WorkloadChange::Stop);
+    cluster.settle();
+    assert_eq!(cluster.phases(), [MachinePhase::Ready]);
+    cluster.find_databases_in(&[]);
+    cluster.settle();
+    assert_eq!(cluster.phases(), [MachinePhase::Removing]);
+}

@@ -79,6 +79,7 @@ fn with_spec<Old, New>(record: InstanceRecord<Old>, spec: New) -> InstanceRecord
         ports: record.ports,
         slow_start: record.slow_start,
         blocked: record.blocked,
+        databases: record.databases,
         address: record.address,
     }
 }

@@ -98,6 +98,7 @@ pub(crate) fn decode(key: &[u8], value: &[u8]) -> Result<StoredInstance, Corrupt
         ports: None,
         slow_start: false,
         blocked: Vec::new(),
+        databases: None,
         address: None,
     })
 }

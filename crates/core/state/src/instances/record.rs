@@ -6,7 +6,8 @@ use std::sync::Arc;
 use prism_spec::{InstanceSpec, ReplicaIdentity};
 use prism_types::{
     AgentId, Bytes, DesiredState, DriverStatus, Health, InstanceId, InstanceRole, InstanceState,
-    Millis, NodeId, PortStatus, Reason, TimeMs, WorkloadId, WorkloadReason, is_default,
+    Millis, NodeId, OwnDatabase, PortStatus, Reason, TimeMs, WorkloadId, WorkloadReason,
+    is_default,
 };
 use serde::{Deserialize, Serialize};
 
@@ -205,6 +206,10 @@ pub struct InstanceRecord<Spec = Arc<InstanceSpec>> {
     /// The first destinations that the `network` rules blocked for a workload instance.
     #[serde(default, skip_serializing_if = "is_default")]
     pub blocked: Vec<String>,
+    /// The databases that an app's replica had outside volumes when the leader last asked its node.
+    /// `None` if the leader has not asked since the instance was created or last finished.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub databases: Option<Box<[OwnDatabase]>>,
 }
 
 impl InstanceRecord {

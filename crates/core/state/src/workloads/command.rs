@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use prism_spec::WorkloadSpec;
-use prism_types::{DesiredState, InstanceId, Reason, Rejection, WorkloadId};
+use prism_types::{DesiredState, InstanceId, OwnDatabase, Reason, Rejection, WorkloadId};
 
 use super::decide;
 use super::decide::replica;
@@ -88,6 +88,13 @@ pub enum WorkloadCommand {
         /// The reason in words.
         message: String,
     },
+    /// Records the databases that a replica has outside volumes.
+    RecordDatabases {
+        /// The replica.
+        id: InstanceId,
+        /// The answer of its node.
+        databases: Vec<OwnDatabase>,
+    },
     /// Records why a deleting workload's volumes cannot be removed.
     RecordRemovalError {
         /// The workload.
@@ -136,6 +143,7 @@ impl AreaCommand for WorkloadCommand {
                 workload,
                 instances,
             } => replica::create(d, *workload, instances),
+            Self::RecordDatabases { id, databases } => replica::record_databases(d, *id, databases),
             Self::RecreateReplica { id } => replica::recreate(d, *id),
             Self::SetInstanceDesired { id, desired } => replica::set_desired(d, *id, *desired),
             Self::DeleteInstance {
@@ -163,6 +171,7 @@ impl AreaCommand for WorkloadCommand {
             | Self::RecreateReplica { .. }
             | Self::SetInstanceDesired { .. }
             | Self::DeleteInstance { .. }
+            | Self::RecordDatabases { .. }
             | Self::RecordRemovalError { .. }
             | Self::Remove { .. } => (Subject::Cluster, None),
         }

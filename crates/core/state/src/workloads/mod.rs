@@ -8,6 +8,7 @@ mod colocation;
 pub(crate) mod command;
 pub(crate) mod decide;
 pub(crate) mod exposure;
+mod held_replicas;
 pub(crate) mod index;
 mod invariant;
 pub(crate) mod kept_mounts;

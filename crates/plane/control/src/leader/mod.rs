@@ -118,6 +118,9 @@ impl Leader {
             // These wait for nodes, which a round must never do.
             let mut background = JoinSet::new();
             background.spawn(prism_spawn::boxed(autoscaler::run(self.control.clone())));
+            background.spawn(prism_spawn::boxed(crate::held_replicas::run(
+                self.control.clone(),
+            )));
             background.spawn(prism_spawn::boxed(retained_inputs::publish(
                 self.control.clone(),
             )));

@@ -12,6 +12,8 @@ use crate::{FormData, PageContext, PageError, PageResult};
 
 /// The form field and API parameter that accepts a loss.
 pub(super) const ACCEPT: &str = "accept_data_loss";
+/// The fields of all forms that can ask for consent.
+const REPEATED_FIELDS: [&str; 3] = ["revision", "replicas", "minutes"];
 
 pub(crate) fn routes() -> Router {
     Router::new().route("/ui/data-impact", get(preview))
@@ -30,7 +32,8 @@ async fn preview(cx: PageContext) -> PageResult {
 #[template(path = "ui/data-loss.html")]
 struct DataLossPage {
     lines: Vec<String>,
-    revision: String,
+    /// The fields of the refused form.
+    fields: Vec<(&'static str, String)>,
     url: String,
     back: String,
 }
@@ -40,24 +43,25 @@ pub(super) fn refused_for(error: &PageError) -> Option<Vec<DataImpactView>> {
     serde_json::from_value(error.api.as_ref()?.details.get("data_impact")?.clone()).ok()
 }
 
-/// Offers to repeat a form that was refused because it would lose data. `list` is the parent page.
+/// Offers to repeat a form that was refused because it would lose data. `name` is the entry of
+/// the page `list` that the form belongs to.
 pub(super) fn ask_consent(
     cx: &PageContext,
     form: &FormData,
-    list: &str,
+    (list, name): (&str, &str),
     error: PageError,
 ) -> PageResult {
     let Some(entries) = refused_for(&error) else {
         return Err(error);
     };
+    let fields = REPEATED_FIELDS
+        .into_iter()
+        .map(|name| (name, form.get(name).to_owned()));
     let page = DataLossPage {
         lines: DataImpactView::lines(&entries),
-        revision: form.get("revision").to_owned(),
+        fields: Vec::from_iter(fields.filter(|(_, value)| !value.is_empty())),
         url: cx.here(&[]),
-        back: cx.url(&format!(
-            "{list}/{}",
-            crate::urls::segment(cx.param("name"))
-        )),
+        back: cx.url(&format!("{list}/{}", crate::urls::segment(name))),
     };
     Layout::new("This change would lose data")
         .status(error.status)

@@ -1,9 +1,11 @@
-//! Checks the files outside volumes that a drain deletes with a node's replicas.
+//! Checks the files outside volumes that are deleted when a node is drained or removed.
 
 use std::collections::BTreeMap;
 
 use prism_api::DataImpactView;
-use prism_state::{DataEffect, DataImpact, DataKind, OwnFilesVerdict, State, SurveyedReplica};
+use prism_state::{
+    DataEffect, DataImpact, DataKind, DiscardedReplica, OwnFilesVerdict, State, SurveyedReplica,
+};
 use prism_types::{Name, NodeId};
 
 use crate::api_instances::{impact, own_files};
@@ -11,7 +13,7 @@ use crate::app::App;
 use crate::handler::api_error::ApiResult;
 use crate::handler::api_request::ApiRequest;
 
-/// What a drain deletes.
+/// The files that a drain deletes.
 #[derive(Default)]
 pub(super) struct DrainedFiles {
     /// The databases of apps, which need consent.
@@ -21,7 +23,11 @@ pub(super) struct DrainedFiles {
 
 impl DrainedFiles {
     pub(super) async fn of(app: &App, node: NodeId) -> Self {
-        let replicas = app.control.read(|s| s.discarded_by_drain(node)).await;
+        let replicas = app.control.read(|s| s.discarded_by_drain(&[node])).await;
+        Self::of_replicas(app, replicas).await
+    }
+
+    async fn of_replicas(app: &App, replicas: Vec<DiscardedReplica>) -> Self {
         // The workloads of a node are unrelated, so each is judged alone.
         let mut workloads = BTreeMap::<(Name, Name), Vec<SurveyedReplica>>::new();
         for it in own_files::survey(app, replicas).await {
@@ -37,8 +43,9 @@ impl DrainedFiles {
                 let verdict = OwnFilesVerdict::of(replicas);
                 all.databases.extend(impact::views(s, verdict.entries));
                 let name = format!("workload {name}");
+                let node = replicas.first().map(|it| it.replica.node);
                 let entry = DataImpact::new(DataEffect::Delete, DataKind::Files, name, "");
-                for view in impact::views(s, vec![entry.within(namespace).on(Some(node))]) {
+                for view in impact::views(s, vec![entry.within(namespace).on(node)]) {
                     let messages = verdict.warnings.iter().cloned();
                     all.others.extend(messages.map(|message| DataImpactView {
                         message,
@@ -52,11 +59,30 @@ impl DrainedFiles {
     }
 }
 
+fn is_draining(state: &State, id: NodeId) -> bool {
+    state.node(id).is_some_and(|it| it.record().drain.is_some())
+}
+
+/// The databases of apps that are deleted with these nodes. A drain has already asked about its own.
+pub(super) async fn removed_databases(app: &App, mut nodes: Vec<NodeId>) -> Vec<DataImpactView> {
+    let find = |s: &State| {
+        nodes.retain(|id| !is_draining(s, *id));
+        s.discarded_by_drain(&nodes)
+    };
+    let mut replicas = app.control.read(find).await;
+    replicas.retain(DiscardedReplica::is_protected);
+    DrainedFiles::of_replicas(app, replicas).await.databases
+}
+
+/// Refuses to remove a node that has an app's database without consent.
+pub(super) async fn check_removal(app: &App, request: &ApiRequest, id: NodeId) -> ApiResult<()> {
+    impact::require_consent(request, &removed_databases(app, vec![id]).await)
+}
+
 /// Refuses to delete an app's database without consent. Returns warnings about the other files.
 pub(super) async fn check(app: &App, request: &ApiRequest, id: NodeId) -> ApiResult<Vec<String>> {
-    let is_draining = |s: &State| s.node(id).is_some_and(|it| it.record().drain.is_some());
     // A retry or a new deadline adds no loss.
-    if app.control.read(is_draining).await {
+    if app.control.read(|s| is_draining(s, id)).await {
         return Ok(Vec::new());
     }
     let files = DrainedFiles::of(app, id).await;

@@ -7,7 +7,7 @@ use prism_spec::NamedVolume;
 use prism_state::{DataAction, State, WorkloadChange, data_impact};
 use prism_types::{Name, Reason};
 
-use crate::api_cluster::{peers, pools};
+use crate::api_cluster::{drained_files, peers, pools};
 use crate::api_instances::stacks::request::StackKey;
 use crate::api_instances::{agents, sandboxes, snapshots, workloads};
 use crate::api_jobs::jobs;
@@ -78,7 +78,8 @@ async fn of_workload(app: &App, request: &ApiRequest, op: Op) -> Entries {
         },
         _ => {
             let volumes = workloads::deletes_volumes(request)?;
-            return visible(app, request, DataAction::RemoveWorkload { id, volumes }).await;
+            let stored = visible(app, request, DataAction::RemoveWorkload { id, volumes }).await?;
+            return Ok([workloads::removed_databases(app, id).await, stored].concat());
         }
     };
     Ok(workloads::impact_of_change(app, id, &change).await.0)
@@ -102,9 +103,14 @@ async fn of_node(app: &App, request: &ApiRequest, op: Op) -> Entries {
         Vec::new()
     });
     if op != Op::NodeDrain {
-        return visible(app, request, DataAction::RemoveNode(id, &snapshots)).await;
+        let stored = visible(app, request, DataAction::RemoveNode(id, &snapshots)).await?;
+        return Ok([
+            drained_files::removed_databases(app, vec![id]).await,
+            stored,
+        ]
+        .concat());
     }
-    let files = super::drained_files::DrainedFiles::of(app, id).await;
+    let files = drained_files::DrainedFiles::of(app, id).await;
     let left = visible(app, request, DataAction::DrainNode(id, &snapshots)).await?;
     Ok([files.databases, files.others, left].concat())
 }
@@ -144,7 +150,8 @@ async fn of_removal(app: &App, request: &ApiRequest, op: Op) -> Entries {
         }
         Op::PoolRemove => {
             name = pools::name_of(app, request).await?;
-            DataAction::RemovePool(&name)
+            let stored = visible(app, request, DataAction::RemovePool(&name)).await?;
+            return Ok([pools::removed_databases(app, &name).await, stored].concat());
         }
         Op::NamespaceRemove => {
             let text = request.param("name")?;

@@ -336,6 +336,7 @@ pub(crate) async fn remove(app: &Arc<App>, request: ApiRequest) -> ApiResult<Res
     }
     if is_node {
         check_repositories(app, &request, id).await?;
+        super::drained_files::check_removal(app, &request, id).await?;
         save_logs(app, &request, id).await?;
         let command = Command::Cluster(ClusterCommand::RemoveNode { id });
         app.propose(&request, command).await?;

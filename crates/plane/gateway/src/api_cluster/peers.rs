@@ -119,6 +119,7 @@ async fn remove(app: &Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>
             ));
         }
         super::nodes::check_repositories(app, &request, id).await?;
+        super::drained_files::check_removal(app, &request, id).await?;
         hand_over_agent_data(app, &request, id, text).await?;
         let saved = Box::pin(super::nodes::save_logs(app, &request, id)).await;
         if !crate::api_instances::impact::is_accepted(&request) {

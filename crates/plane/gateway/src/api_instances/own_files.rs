@@ -4,7 +4,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use futures::StreamExt;
 use prism_api::DataImpactView;
 use prism_protocol::rpc;
 use prism_spec::{NamedVolume, WorkloadSpec};
@@ -17,8 +16,7 @@ use crate::api_data::volumes;
 use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
 
-const SURVEY_TIMEOUT: Duration = Duration::from_secs(10);
-const SURVEY_CONCURRENCY: usize = 16;
+const VOLUME_CHECK_TIMEOUT: Duration = Duration::from_secs(10);
 /// The most replicas of a workload that are searched only for a warning.
 const WARNED_REPLICAS_MAX: usize = 32;
 
@@ -63,57 +61,54 @@ pub(crate) async fn of_replicas(app: &App, mut replicas: Vec<DiscardedReplica>) 
 }
 
 pub(crate) async fn survey(app: &App, replicas: Vec<DiscardedReplica>) -> Vec<SurveyedReplica> {
-    let deadline = tokio::time::Instant::now() + SURVEY_TIMEOUT;
-    let (mut counts, mut surveys) = (BTreeMap::<Name, usize>::new(), Vec::new());
-    for replica in replicas {
+    let mut counts = BTreeMap::<Name, usize>::new();
+    let (asked, others): (Vec<_>, Vec<_>) = replicas.into_iter().partition(|replica| {
         let count = counts.entry(replica.workload.clone()).or_default();
         *count += 1;
-        let is_asked = replica.is_protected() || *count <= WARNED_REPLICAS_MAX;
-        surveys.push(async move {
-            let mut surveyed = SurveyedReplica {
-                replica,
-                files: None,
-                usable_volumes: BTreeSet::new(),
-            };
-            if is_asked {
-                let _else_unknown =
-                    tokio::time::timeout_at(deadline, ask(app, &mut surveyed)).await;
-            }
-            surveyed
-        });
+        replica.is_protected() || *count <= WARNED_REPLICAS_MAX
+    });
+    for replica in asked.iter().filter(|it| it.is_protected()) {
+        app.await_node(replica.node).await;
     }
-    let surveys = futures::stream::iter(surveys).buffered(SURVEY_CONCURRENCY);
-    surveys.collect().await
+    let answers = app.control.survey_own_files(&asked).await;
+    let deadline = tokio::time::Instant::now() + VOLUME_CHECK_TIMEOUT;
+    let mut all = Vec::new();
+    for (replica, answer) in asked.into_iter().zip(answers) {
+        let mut surveyed = SurveyedReplica::new(replica, answer.into_files());
+        if surveyed.files.is_some() {
+            let usable = tokio::time::timeout_at(deadline, usable_volumes(app, &surveyed.replica));
+            match usable.await {
+                Ok(Some(names)) => surveyed.usable_volumes = names,
+                // An incomplete answer counts as none.
+                _ => surveyed.files = None,
+            }
+        }
+        all.push(surveyed);
+    }
+    all.extend(others.into_iter().map(|it| SurveyedReplica::new(it, None)));
+    all
 }
 
 fn key_of(namespace: &Name, volume: &NamedVolume) -> String {
     NamedVolume::key(namespace, &volume.name, None)
 }
 
-/// Sets `files` last, so that a replica with an incomplete answer counts as unknown.
-async fn ask(app: &App, surveyed: &mut SurveyedReplica) -> Option<()> {
-    let replica = &surveyed.replica;
-    let knows_call = |s: &State| Some(s.node(replica.node)?.record().supports_own_files());
-    if !replica.spec.kind.has_overlay_root() || !app.control.read(knows_call).await? {
-        return None;
-    }
-    if replica.is_protected() {
-        app.await_node(replica.node).await;
-    }
-    let (node, id) = (app.control.node(replica.node)?, replica.id);
-    let mut groups = Vec::new();
+/// The new volumes that can take over a replica's files. `None` if its node does not answer.
+async fn usable_volumes(app: &App, replica: &DiscardedReplica) -> Option<BTreeSet<Name>> {
+    let (mut usable, source) = (BTreeSet::new(), replica.id);
     for volume in replica.new_volumes() {
-        groups.push(volume.at.clone());
         let key = key_of(&replica.spec.namespace, volume);
         let read = |s: &State| (can_host(s, replica, &key), volumes::find(s, &key).is_some());
         let (is_possible, exists) = app.control.read(read).await;
-        let call = rpc::CanInheritFiles { key, source: id };
+        let (node, call) = (
+            app.control.node(replica.node)?,
+            rpc::CanInheritFiles { key, source },
+        );
         if is_possible && (!exists || node.call(call).await.ok()?) {
-            surveyed.usable_volumes.insert(volume.name.clone());
+            usable.insert(volume.name.clone());
         }
     }
-    surveyed.files = node.call(rpc::SurveyOwnFiles { id, groups }).await.ok()?;
-    Some(())
+    Some(usable)
 }
 
 /// Whether the replica's node can have the volume `key`, and run the new spec with it.
@@ -125,7 +120,8 @@ fn can_host(state: &State, replica: &DiscardedReplica, key: &str) -> bool {
         && volumes::replacement_conflict(state, key, node).is_none()
         && state
             .node(node)
-            .is_some_and(|node| unmet_constraint(node.record(), attached).is_none())
+            .map(|it| it.record())
+            .is_some_and(|node| node.pool.is_none() && unmet_constraint(node, attached).is_none())
 }
 
 impl OwnFilesImpact {

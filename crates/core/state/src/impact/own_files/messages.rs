@@ -118,6 +118,11 @@ impl LossReport<'_> {
                 volume.name
             );
         }
+        if replica.next.uses_pools() {
+            return format!(
+                "this {kind} database is outside any volume, and an app with `pools` can have no volume; {copy_out}"
+            );
+        }
         match VolumePath::for_database(database, &replica.spec)
             .filter(|_| replica.spec.kind.has_overlay_root())
         {

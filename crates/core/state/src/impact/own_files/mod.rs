@@ -55,6 +55,17 @@ pub struct SurveyedReplica {
     pub usable_volumes: BTreeSet<Name>,
 }
 
+impl SurveyedReplica {
+    /// A replica that can use none of its new volumes.
+    pub fn new(replica: DiscardedReplica, files: Option<OwnFiles>) -> Self {
+        Self {
+            replica,
+            files,
+            usable_volumes: BTreeSet::new(),
+        }
+    }
+}
+
 /// A volume that starts with the final files of a replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FileHandover {

@@ -56,6 +56,7 @@ pub(crate) fn pending(
         ports: None,
         slow_start: false,
         blocked: Vec::new(),
+        databases: None,
         address: None,
     }
 }
@@ -228,6 +229,8 @@ pub(crate) fn end(
     record.started = instance.started.or(instance.finished);
     record.finished = Some(d.now);
     record.next_restart = None;
+    // Some programs write their database as they stop.
+    record.databases = None;
     if !instance.is_deleted() {
         record.message.clone_from(&message);
     }

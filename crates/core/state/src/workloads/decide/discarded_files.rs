@@ -14,9 +14,10 @@ use crate::{
 impl InstanceRecord {
     /// Whether this replica may have files that a replacement would lack. A VM's disks are reused.
     pub(crate) fn has_own_files(&self) -> bool {
+        let is_resuming = !self.state.is_final() && self.finished.is_some();
         self.role == InstanceRole::Replica
             && self.parent.revision_key().is_some()
-            && self.started.is_some()
+            && (self.started.is_some() || is_resuming)
             && !self.is_deleted()
             && self.spec.vm().is_none()
     }
@@ -64,11 +65,12 @@ impl State {
             .collect()
     }
 
-    /// The replicas with files on a node, all of which a drain deletes.
-    pub fn discarded_by_drain(&self, id: NodeId) -> Vec<DiscardedReplica> {
+    /// The replicas with files on these nodes, all of which a drain deletes.
+    pub fn discarded_by_drain(&self, nodes: &[NodeId]) -> Vec<DiscardedReplica> {
         let replicas = self.workloads().flat_map(|it| self.instances_of(it.id));
         replicas
-            .filter(|i| i.node == Some(id) && i.has_own_files())
+            .filter(|i| i.node.or(i.disk_node).is_some_and(|id| nodes.contains(&id)))
+            .filter(|i| i.has_own_files())
             .filter_map(|i| self.discarded(i.id, None))
             .collect()
     }
@@ -95,7 +97,7 @@ impl State {
         replicas.filter(is_discarded).map(|i| i.id).collect()
     }
 
-    fn discarded(
+    pub(crate) fn discarded(
         &self,
         id: InstanceId,
         next: Option<&Arc<InstanceSpec>>,
@@ -106,7 +108,7 @@ impl State {
         let revision = self.revision(workload.id, replica.revision)?;
         Some(DiscardedReplica {
             id,
-            node: instance.node?,
+            node: instance.node.or(instance.disk_node)?,
             workload: workload.name.clone(),
             slot: replica.slot,
             spec: Arc::clone(&instance.spec),

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use prism_spec::InstanceSpec;
 use prism_types::{
-    DesiredState, Health, Id, InstanceId, InstanceRole, InstanceState, NodeNo, Reason, Rejection,
-    WorkloadId,
+    DesiredState, Health, Id, InstanceId, InstanceRole, InstanceState, NodeNo, OwnDatabase, Reason,
+    Rejection, WorkloadId,
 };
 use sha2::{Digest, Sha256};
 
@@ -236,6 +236,20 @@ fn start_again(d: &mut ChangeBuilder<'_>, old: &InstanceRecord) -> Result<(), Re
     };
     instance::store(d, record);
     Ok(())
+}
+
+pub(crate) fn record_databases(
+    d: &mut ChangeBuilder<'_>,
+    id: InstanceId,
+    databases: &[OwnDatabase],
+) -> Result<Reply, Rejection> {
+    let old = known(d.state, id)?;
+    let record = InstanceRecord {
+        databases: Some(databases.into()),
+        ..old.clone()
+    };
+    instance::store(d, record);
+    Ok(Reply::Ok)
 }
 
 fn known(state: &State, id: InstanceId) -> Result<&InstanceRecord, Rejection> {

@@ -8,6 +8,7 @@ use axum::Router;
 use axum::routing::{get, post};
 use prism_api::{DrainBody, routes};
 
+use super::impact::{ACCEPT, ask_consent};
 use crate::api::PageRequest;
 use crate::{FormData, PageContext, PageResult, urls};
 
@@ -38,12 +39,15 @@ async fn drain(cx: PageContext, form: FormData) -> PageResult {
         "" => None,
         _ => Some(format!("{}m", form.parse::<u32>("minutes")?)),
     };
-    routes::NodeDrain
-        .at(cx.param("id"))
+    let node = cx.param("id");
+    let call = routes::NodeDrain
+        .at(node)
         .exact_json(&DrainBody { deadline })
-        .open(&cx)
-        .await?;
-    back_to_node(&cx)
+        .query(ACCEPT, form.get(ACCEPT));
+    match call.open(&cx).await {
+        Ok(_) => back_to_node(&cx),
+        Err(error) => ask_consent(&cx, &form, ("/ui/nodes", node), error),
+    }
 }
 
 fn back_to_node(cx: &PageContext) -> PageResult {

@@ -84,7 +84,7 @@ async fn redeploy(cx: PageContext, form: FormData) -> PageResult {
     let request = routes::StackRedeploy.at(cx.param("name"));
     let applied: StackApplied = match request.query(ACCEPT, form.get(ACCEPT)).call(&cx).await {
         Ok(applied) => applied,
-        Err(error) => return ask_consent(&cx, &form, "/ui/stacks", error),
+        Err(error) => return ask_consent(&cx, &form, ("/ui/stacks", cx.param("name")), error),
     };
     finish_change(&cx, applied.warnings, stack_url(&cx, &applied.stack, ""))
 }

@@ -43,7 +43,7 @@ pub(super) async fn change(cx: PageContext, form: FormData) -> PageResult {
         .await
     {
         Ok(applied) => applied,
-        Err(error) => return ask_consent(&cx, &form, "/ui/workloads", error),
+        Err(error) => return ask_consent(&cx, &form, ("/ui/workloads", name), error),
     };
     finish_change(
         &cx,
@@ -60,10 +60,13 @@ pub(crate) fn finish_change(cx: &PageContext, warnings: Vec<String>, next: Strin
     }
 }
 
-pub(super) async fn delete(cx: PageContext) -> PageResult {
-    routes::WorkloadDelete
-        .at(cx.param("name"))
-        .open(&cx)
-        .await?;
-    cx.redirect(&cx.url("/ui/workloads"))
+pub(super) async fn delete(cx: PageContext, form: FormData) -> PageResult {
+    let name = cx.param("name");
+    let call = routes::WorkloadDelete
+        .at(name)
+        .query(ACCEPT, form.get(ACCEPT));
+    match call.open(&cx).await {
+        Ok(_) => cx.redirect(&cx.url("/ui/workloads")),
+        Err(error) => ask_consent(&cx, &form, ("/ui/workloads", name), error),
+    }
 }

@@ -233,6 +233,18 @@ pub(crate) fn keep_last_view(app: &App, last: &mut WorkloadView) {
     app.removed_workloads.keep(last.id.0, last.clone());
 }
 
+/// The databases outside volumes that the removal of a workload deletes, if it is a part of an app.
+pub(crate) async fn removed_databases(app: &App, id: WorkloadId) -> Vec<DataImpactView> {
+    let find = |s: &State| {
+        let workload = s.workload(id).filter(|it| !it.deleting)?;
+        let members = s.deleted_with(workload).into_iter();
+        let replicas = members.flat_map(|it| s.discarded_by_removal(it.id));
+        Some(replicas.filter(DiscardedReplica::is_protected).collect())
+    };
+    let replicas = app.control.read(find).await.unwrap_or_default();
+    own_files::of_replicas(app, replicas).await.entries
+}
+
 /// The leader removes the volumes once the instances have stopped.
 pub(crate) async fn delete(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let volumes = deletes_volumes(request)?;
@@ -246,6 +258,10 @@ pub(crate) async fn delete(app: &App, request: &ApiRequest) -> ApiResult<Respons
         app.control
             .read(|s| preconditions::check(request, s.workload(id)))
             .await?;
+        // With `volumes`, the caller has asked for the deletion of the workload's data.
+        if !volumes {
+            impact::require_consent(request, &removed_databases(app, id).await)?;
+        }
     } else if last.status != WorkloadState::Deleting {
         let message = format!(
             "workload {} was deleted, and a new one has its name",

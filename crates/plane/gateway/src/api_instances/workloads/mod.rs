@@ -37,7 +37,9 @@ use crate::handler::workload_lookup::with_specs;
 use crate::middleware::conditions;
 
 pub(crate) use apply::apply;
-pub(crate) use change::{change, delete, deletes_volumes, impact_of_change, keep_last_view};
+pub(crate) use change::{
+    change, delete, deletes_volumes, impact_of_change, keep_last_view, removed_databases,
+};
 pub(crate) use explain::{explain, explanation, instance_explanation};
 pub(crate) use image::SuspendedLookups;
 pub(crate) use plan::plan;

@@ -137,9 +137,11 @@ pub enum WorkloadCommand {
     Rm {
         #[command(flatten)]
         args: BulkArgs,
-        /// Also delete the workloads' managed volumes and their data
+        /// Also delete the workloads' managed volumes and their data, and an app's other databases
         #[arg(long)]
         volumes: bool,
+        #[command(flatten)]
+        loss: DataLossArgs,
     },
 }
 
@@ -253,8 +255,13 @@ pub async fn run(command: WorkloadCommand, server: &Server, out: &CliOutput) -> 
         WorkloadCommand::Restart { args, loss } => {
             args.run(WorkloadAction::Restart(loss), server, out).await?
         }
-        WorkloadCommand::Rm { args, volumes } => {
-            let one = async |name: &str| remove::run(name, volumes, args.change, server, out).await;
+        WorkloadCommand::Rm {
+            args,
+            volumes,
+            loss,
+        } => {
+            let one =
+                async |name: &str| remove::run(name, volumes, loss, args.change, server, out).await;
             args.each("removed", out, one).await?;
         }
     }

@@ -7,13 +7,14 @@ use super::change::ChangeArgs;
 use super::failure::wait_interrupted;
 use super::wait::{LONG_POLL, TimeLimit, next_view, stop_limit};
 use crate::exit::Failure;
-use crate::impact::ImpactReport;
+use crate::impact::{DataLossArgs, ImpactReport};
 use crate::output::CliOutput;
 use crate::server::Server;
 
 pub(super) async fn run(
     name: &str,
     volumes: bool,
+    loss: DataLossArgs,
     args: ChangeArgs,
     server: &Server,
     out: &CliOutput,
@@ -22,6 +23,7 @@ pub(super) async fn run(
     let preview = ImpactReport::request(Op::WorkloadDelete, name).query("volumes", volumes);
     let impact = ImpactReport::fetch(preview, server).await?;
     let request = routes::WorkloadDelete.at(name).flag("volumes", volumes);
+    let request = loss.add_to(request, server).await;
     let view = server.client().call(args.guard(request)).await?;
     impact.print(out);
     if let Some(note) = deferred(view.unknown_since, view.cluster.as_deref()) {

@@ -21,6 +21,8 @@ wire! {
         pub settings: Option<Value>,
         /// The part of the settings that came from `prism.yaml`. `null` without that file, and for viewers.
         pub file: Option<Value>,
+        /// The values that commands have set, which apply again when their field leaves `prism.yaml`. `null` for viewers.
+        pub manual: Option<Value>,
         /// Identifies the source directory or repository.
         pub origin: String,
         /// The repository; `null` if the source is a directory.

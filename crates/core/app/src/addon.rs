@@ -117,7 +117,7 @@ pub fn addons(settings: &AppSettings) -> Result<Vec<Addon>, SpecError> {
 
 /// Writes the image of each add-on that names none: its previous one, or else today's default.
 /// A later default must not reach an existing database, which another major version cannot open.
-pub fn pin_addon_images(settings: &mut AppSettings, previous: &AppSettings) {
+pub(crate) fn pin_addon_images(settings: &mut AppSettings, previous: &AppSettings) {
     for addon in addons(settings).unwrap_or_default() {
         let name = addon.kind.name();
         let earlier = &previous.get("with")[name];

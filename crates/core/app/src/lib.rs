@@ -8,16 +8,18 @@ mod build;
 mod exposure;
 mod private_files;
 mod process;
+mod sources;
 mod translate;
 mod volumes;
 
-pub use addon::{Addon, AddonKind, addons, pin_addon_images};
+pub use addon::{Addon, AddonKind, addons};
 pub use build::{BuildSettings, WEB_PORTS, release_of, source_digest};
 pub use private_files::{holds_credentials, is_example};
+pub use sources::SourcedSettings;
 pub use translate::{AppDefinition, sets_variable};
 
-use prism_spec::{AppSettings, SpecError, TextPosition};
-use serde_json::{Value, json};
+use prism_spec::{SpecError, TextPosition};
+use serde_json::Value;
 
 /// An error in one field of the settings. A caller that has their file can add the position.
 fn invalid(field: &str, message: impl Into<String>) -> SpecError {
@@ -37,41 +39,4 @@ pub fn entries(value: &Value) -> Vec<Value> {
         Value::Array(items) => items.clone(),
         one => vec![one.clone()],
     }
-}
-
-/// The settings after a deploy of a source: its file replaces the previous one, and `patch` follows.
-pub fn edited(
-    settings: &AppSettings,
-    previous_file: Option<&AppSettings>,
-    file: Option<&AppSettings>,
-    patch: &AppSettings,
-) -> AppSettings {
-    let (mut new, empty) = (settings.clone(), AppSettings::default());
-    let (previous_file, file) = (previous_file.unwrap_or(&empty), file.unwrap_or(&empty));
-    new.apply_file(previous_file, file);
-    // A list is one value in a patch, but the entries that flags have added must outlast the file's.
-    for list in ["secrets", "volumes"] {
-        let (from_file, mut all) = (entries(previous_file.get(list)), entries(file.get(list)));
-        let key =
-            |it: &Value| volumes::mount_path(it).or_else(|| it["name"].as_str().map(str::to_owned));
-        let mut added = entries(settings.get(list));
-        added.retain(|it| {
-            from_file
-                .iter()
-                .chain(&all)
-                .all(|other| key(other) != key(it))
-        });
-        if !added.is_empty() {
-            all.extend(added);
-            new.0.insert(list.to_owned(), all.into());
-        }
-    }
-    // A pinned image must not keep a server that has left the file.
-    let earlier = previous_file.get("with").as_object().into_iter().flatten();
-    for (name, _) in earlier.filter(|(name, _)| file.get("with")[*name].is_null()) {
-        new.apply(&AppSettings::of(json!({"with": {name: null}})));
-    }
-    new.apply(patch);
-    pin_addon_images(&mut new, settings);
-    new
 }

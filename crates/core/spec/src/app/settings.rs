@@ -95,13 +95,6 @@ impl AppSettings {
         self.apply(&patch);
     }
 
-    /// Applies a new version of the app's file. Every field of the file takes effect, and those that
-    /// have left it are removed. Fields that no version has had stay, because flags have set them.
-    pub fn apply_file(&mut self, previous: &Self, file: &Self) {
-        self.apply(&previous.patch_to(file));
-        self.apply(file);
-    }
-
     /// The values that are not tables, by dotted path.
     pub fn leaves(&self) -> Vec<(String, &Value)> {
         let mut leaves = Vec::new();

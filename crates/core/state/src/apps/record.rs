@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use prism_spec::{APP_ORIGIN_LABEL, AppRelease, AppSettings, GitSource, WorkloadSpec};
-use prism_types::{Name, Reason, Rejection, TimeMs, WorkloadId};
+use prism_types::{Name, Reason, Rejection, TimeMs, WorkloadId, is_default};
 use serde::{Deserialize, Serialize};
 
 use crate::{State, WorkloadRecord};
@@ -20,6 +20,9 @@ pub struct AppRecord {
     pub settings: AppSettings,
     /// The settings in `prism.yaml` when the source was last deployed.
     pub file: Option<AppSettings>,
+    /// The values that commands have set, including those that the file overrides.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub manual: AppSettings,
     /// Identifies the source, so that another directory of the same name does not replace the app.
     pub origin: String,
     /// The repository, unless the source is a directory.
@@ -54,6 +57,7 @@ impl AppRecord {
             namespace,
             settings: AppSettings::default(),
             file: None,
+            manual: AppSettings::default(),
             origin: String::new(),
             git: None,
             private: true,

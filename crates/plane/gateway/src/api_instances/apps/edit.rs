@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use prism_api::AppBody;
-use prism_app::{AppDefinition, BuildSettings, entries};
+use prism_app::{AppDefinition, BuildSettings, SourcedSettings, entries};
 use prism_spec::{AppRelease, AppSettings, GitSource, WorkloadSpec};
 use prism_state::{AppRecord, State, WorkloadRecord};
 use prism_types::{Name, Reason, WorkloadId};
@@ -71,18 +71,21 @@ fn patch_of(body: &AppBody) -> AppSettings {
     AppSettings::of(body.settings.clone().unwrap_or_default())
 }
 
+fn sources_of(record: &AppRecord) -> SourcedSettings {
+    SourcedSettings {
+        settings: record.settings.clone(),
+        file: record.file.clone().unwrap_or_default(),
+        manual: record.manual.clone(),
+    }
+}
+
 /// The settings after a deploy of a source that has this file, or none.
 pub(super) fn settings_with(
     record: &AppRecord,
     file: Option<&AppSettings>,
     body: &AppBody,
 ) -> AppSettings {
-    prism_app::edited(
-        &record.settings,
-        record.file.as_ref(),
-        file,
-        &patch_of(body),
-    )
+    sources_of(record).deployed(file, &patch_of(body)).settings
 }
 
 impl EditedApp {
@@ -102,8 +105,12 @@ impl EditedApp {
             ))
         })?;
         let mut record = old.clone();
+        let new = match source {
+            Some(source) => sources_of(&old).deployed(source.file.as_ref(), &patch_of(body)),
+            None => sources_of(&old).patched(&patch_of(body)),
+        };
+        (record.settings, record.manual) = (new.settings, new.manual);
         if let Some(source) = source {
-            record.settings = settings_with(&old, source.file.as_ref(), body);
             record.file.clone_from(&source.file);
             record.git = source.git.clone().map(|it| it.0);
             record.origin = body.origin.clone().unwrap_or(record.origin);
@@ -112,9 +119,6 @@ impl EditedApp {
             for release in record.releases.iter_mut().filter(|it| is_unidentified(it)) {
                 release.rolled_back = false;
             }
-        } else {
-            record.settings.apply(&patch_of(body));
-            prism_app::pin_addon_images(&mut record.settings, &old.settings);
         }
         if source.is_some() || record.release(&release.image).is_none() {
             record.add_release(release.clone());
@@ -145,7 +149,29 @@ impl EditedApp {
         edited.check_skipped(&patch_of(body))?;
         edited.check_variables()?;
         edited.add_warnings(&patch_of(body), source.is_some());
+        edited.add_source_warnings();
         Ok(edited)
+    }
+
+    /// Names the settings that have passed between commands and the file.
+    fn add_source_warnings(&mut self) {
+        let (old, new) = (sources_of(&self.old), sources_of(&self.record));
+        let (replaced, kept) = (
+            old.replaced_by_file(&new),
+            old.kept_after_leaving_file(&new),
+        );
+        if !replaced.is_empty() {
+            self.warnings.push(format!(
+                "prism.yaml overrides the values that commands had set for {}.",
+                replaced.join(", ")
+            ));
+        }
+        if !kept.is_empty() {
+            self.warnings.push(format!(
+                "prism.yaml no longer sets {}, so the values that commands had set apply. To remove one, deploy with --unset NAME or --reset FIELD.",
+                kept.join(", ")
+            ));
+        }
     }
 
     fn add_warnings(&mut self, patch: &AppSettings, is_built: bool) {

@@ -99,6 +99,7 @@ fn view(app: &App, request: &ApiRequest, state: &State, record: &AppRecord) -> A
         version: record.version,
         settings: shown(&record.settings),
         file: record.file.as_ref().and_then(shown),
+        manual: shown(&record.manual),
         origin: record.origin.clone(),
         git: record.git.clone().map(stacks::view::git_view),
         commit: release.as_ref().and_then(|it| it.commit.clone()),

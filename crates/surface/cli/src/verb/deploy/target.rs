@@ -3,9 +3,11 @@
 use std::path::Path;
 
 use prism_api::{AppView, routes};
+use prism_app::SourcedSettings;
 use prism_checkout::{GitUrl, split_reference};
 use prism_spec::{AppFile, AppSettings, SpecError, locate_field, parse_workload_draft};
 use prism_types::{Fault, Name, Reason};
+use serde_json::Value;
 use sha2::{Digest, Sha256};
 
 use super::DeployArgs;
@@ -189,13 +191,14 @@ impl DeployTarget {
 
     /// The settings after a deploy of the directory with this patch.
     pub(super) fn settings(&self, patch: &AppSettings) -> AppSettings {
-        let previous = self
-            .current
-            .as_ref()
-            .and_then(|it| it.file.clone())
-            .map(AppSettings::of);
+        let read = |it: &Option<Value>| AppSettings::of(it.clone().unwrap_or_default());
+        let stored = self.current.as_ref().map(|it| SourcedSettings {
+            settings: read(&it.settings),
+            file: read(&it.file),
+            manual: read(&it.manual),
+        });
         let file = self.file().map(|it| &it.content.settings);
-        prism_app::edited(&self.stored(), previous.as_ref(), file, patch)
+        stored.unwrap_or_default().deployed(file, patch).settings
     }
 
     /// Adds the position to an error in the settings, if the file has that field.

@@ -98,3 +98,26 @@ fn a_renamed_service_is_compared_after_down() {
     assert_eq!(losses(&cluster, renamed("/db/data")), []);
     assert_eq!(losses(&cluster, renamed("/db")), [Abandon]);
 }
+
+#[test]
+fn a_service_that_an_earlier_up_removed_is_compared_when_its_data_returns() {
+    let web = || service("web", "a", &[]);
+    let mut cluster = running(vec![db(), web()]);
+    for _ in 0..2 {
+        cluster.up(vec![web()]);
+        cluster.settle();
+    }
+    assert_eq!(losses(&cluster, vec![db(), web()]), []);
+    for called in ["db", "postgres", "web"] {
+        let shifted = vec![mounting(called, "/srv/a", "/db")];
+        assert_eq!(losses(&cluster, shifted), [Abandon], "{called}");
+    }
+}
+
+#[test]
+fn a_shift_that_was_accepted_with_a_rename_is_not_reported_again() {
+    let mut cluster = running(vec![db()]);
+    cluster.up(vec![mounting("postgres", "/srv/a", "/db")]);
+    cluster.settle();
+    assert_eq!(losses(&cluster, vec![mounting("db", "/srv/a", "/db")]), []);
+}

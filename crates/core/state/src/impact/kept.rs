@@ -1,4 +1,4 @@
-//! Compares a spec with the mounts kept at `stack down` or `workload rm`.
+//! Compares a spec with the mounts kept at `stack down`, `workload rm` or the removal of a service.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,12 +10,26 @@ use super::mounts::DataMount;
 use super::remount::{Finding, MountChange, shifted_for_all};
 use super::update::{FROM_PER_NODE, TO_PER_NODE};
 use super::{DataImpact, KeptMount};
-use crate::{State, replicas_after_apply, unmet_constraint};
+use crate::{DataFormat, State, WorkloadRecord, replicas_after_apply, unmet_constraint};
 
 impl KeptMount {
-    /// The unmanaged data that `spec` still uses, or whose service it leaves out.
-    pub(crate) fn after_apply(state: &State, spec: &StackSpec) -> BTreeSet<Self> {
-        let all = stored(state, &spec.namespace, &spec.name);
+    /// The unmanaged data that `spec` still uses, and the data of the services that it leaves out.
+    /// `removed` are the services that this apply deletes.
+    pub(crate) fn after_apply(
+        state: &State,
+        spec: &StackSpec,
+        removed: &[&WorkloadRecord],
+    ) -> BTreeSet<Self> {
+        let earlier = stored(state, &spec.namespace, &spec.name);
+        let earlier = BTreeSet::from_iter(earlier.into_iter().cloned());
+        let mut all = earlier.clone();
+        if state.data_format() >= DataFormat::Volumes {
+            for workload in removed {
+                all.retain(|it| it.workload != workload.name);
+                all.extend(Self::of_workload(state, workload, &earlier));
+            }
+        }
+        let all = Vec::from_iter(&all);
         let next = Redeploy::of_stack(state, spec, &all);
         let is_needed = |kept: &Self| {
             let is_left_out = !next.changes.contains_key(&kept.workload);
@@ -23,10 +37,16 @@ impl KeptMount {
             if spec.partial && is_left_out {
                 return true;
             }
-            !kept.is_managed
-                && next
-                    .check(kept)
-                    .is_none_or(|(effect, _)| effect == Keep && is_left_out)
+            // A running service is compared with its own spec. Unmanaged data that was kept at
+            // `down` also needs its entry to find its node.
+            let is_removed_now = removed.iter().any(|it| it.name == kept.workload);
+            if (kept.is_managed || is_removed_now)
+                && (!is_left_out || !next.exists(kept) || next.takes_over(kept))
+            {
+                return false;
+            }
+            next.check(kept)
+                .is_none_or(|(effect, _)| effect == Keep && is_left_out)
         };
         all.iter()
             .copied()
@@ -139,21 +159,33 @@ impl<'a> Redeploy<'a> {
         })
     }
 
-    /// Follows data to services that did not have it before, such as a renamed one.
-    fn shifted_by_new_users(&self, kept: &KeptMount) -> Option<Finding> {
+    /// The services that write to the data, and did not before.
+    fn new_users(&self, kept: &KeptMount) -> Vec<&'a WorkloadSpec> {
         let (mount, mut users) = (kept.mount(), self.services.clone());
-        users.retain(|it| mount.is_written_by(&it.instance));
-        if users.iter().any(|it| it.name == kept.workload) {
-            return None;
-        }
         users.retain(|it| {
+            let running = self.state.workload_named(self.namespace, &it.name);
+            let running = running.and_then(|it| self.state.workload_spec(it.id));
             let change = self.changes.get(&it.name);
-            self.state
-                .workload_named(self.namespace, &it.name)
-                .is_none()
+            mount.is_written_by(&it.instance)
+                && running.is_none_or(|spec| !mount.is_written_by(spec))
                 && change.is_none_or(|change| !change.had(mount.source))
         });
-        shifted_for_all(&mount, &users)
+        users
+    }
+
+    /// Whether another service, such as a renamed one, starts to use the data at its old path.
+    fn takes_over(&self, kept: &KeptMount) -> bool {
+        let mut users = self.new_users(kept).into_iter();
+        users.any(|it| kept.mount().is_among(&DataMount::all(&it.instance)))
+    }
+
+    /// Follows data to services that did not have it before, such as a renamed one.
+    fn shifted_by_new_users(&self, kept: &KeptMount) -> Option<Finding> {
+        let (mount, mut services) = (kept.mount(), self.services.iter());
+        if services.any(|it| it.name == kept.workload && mount.is_written_by(&it.instance)) {
+            return None;
+        }
+        shifted_for_all(&mount, &self.new_users(kept))
     }
 
     fn partly_hidden(&self, kept: &KeptMount) -> Option<Finding> {
@@ -228,7 +260,7 @@ impl State {
     }
 }
 
-/// The effects of applying a stack on the data that it kept at `down`.
+/// The effects of applying a stack on the data that it kept at `down`, or of services that it removed.
 pub(super) fn apply(state: &State, spec: &StackSpec) -> Vec<DataImpact> {
     let is_down = state.stack(&spec.namespace, &spec.name).is_none();
     let mut all = stored(state, &spec.namespace, &spec.name);

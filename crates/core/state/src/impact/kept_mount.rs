@@ -18,7 +18,7 @@ enum KeptKind {
     Image,
 }
 
-/// The data behind one writable mount at the time of a `stack down` or `workload rm`.
+/// The data behind one writable mount at the time that its workload was removed.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct KeptMount {
     pub(super) workload: Name,

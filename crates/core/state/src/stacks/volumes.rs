@@ -1,10 +1,10 @@
 //! Tracks the volumes that `stack down --volumes` removes. Revisions cannot tell: they go with
 //! their service, and do not change when a volume becomes external.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use prism_spec::{NamedVolume, StackSpec, is_image_volume_of};
-use prism_types::Name;
+use prism_types::{Name, WorkloadId};
 use serde::{Deserialize, Serialize};
 
 use crate::impact::KeptMount;
@@ -17,16 +17,28 @@ pub struct StackVolumes {
     keys: BTreeSet<String>,
     /// Its present and former workloads, whose names identify their image volumes.
     workloads: BTreeSet<Name>,
-    /// The writable mounts at the time of a `down` that kept the volumes.
+    /// The writable mounts of the services that an `up` removed, or a `down` that kept the volumes.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) kept: BTreeSet<KeptMount>,
 }
 
 impl StackVolumes {
     /// Adds the volumes of `spec`, and forgets those that are gone or have become external.
-    pub(crate) fn after_apply(state: &State, old: Option<&StackRecord>, spec: &StackSpec) -> Self {
+    /// `services` are the stack's workloads after the apply.
+    pub(crate) fn after_apply(
+        state: &State,
+        old: Option<&StackRecord>,
+        spec: &StackSpec,
+        services: &BTreeMap<String, WorkloadId>,
+    ) -> Self {
+        let removed = old
+            .iter()
+            .flat_map(|old| old.services.values())
+            .filter(|id| services.values().all(|kept| kept != *id))
+            .filter_map(|id| state.workload(*id))
+            .filter(|it| !it.policy.one_off);
         let mut new = old.map(|old| old.volumes.clone()).unwrap_or_default();
-        new.kept = KeptMount::after_apply(state, spec);
+        new.kept = KeptMount::after_apply(state, spec, &Vec::from_iter(removed));
         let namespace = &spec.namespace;
         let existing: BTreeSet<&str> = state
             .volumes_in(namespace)

@@ -1,9 +1,9 @@
 //! Drops privileges and restricts system calls just before exec.
 
-use std::os::fd::AsFd;
+use std::os::fd::{AsFd, OwnedFd};
 
 use prism_runtime::{Launch, ProcessSettings};
-use prism_sys::{creds, filter, landlock};
+use prism_sys::{creds, filter, landlock, stdio};
 use rustix::thread::{CapabilitySet, remove_capability_from_bounding_set};
 
 use super::user::User;
@@ -116,12 +116,17 @@ pub fn forbid_setuid() -> SetupResult<()> {
     filter::load(&crate::seccomp::setuid::program()).step("forbid setuid files")
 }
 
-/// Lets a build step unpack archives whose owners the sandbox lacks. Call it before dropping capabilities.
-pub fn ignore_foreign_owners(ctx: &Context<'_>) -> SetupResult<()> {
-    if ctx.filter.is_empty() {
+/// Sends the supervisor the listener for a build step's changes to owners that the sandbox lacks.
+/// Call it before dropping capabilities.
+pub fn report_foreign_owners(supervisor: &OwnedFd) -> SetupResult<()> {
+    // A container runtime may hold the only listener that a process can have. The kernel then
+    // refuses all such owners, including those of archives.
+    let Ok(listener) = filter::load_with_listener(&crate::seccomp::foreign_owners::program())
+    else {
         return Ok(());
-    }
-    filter::load(&crate::seccomp::foreign_owners::program()).step("load the build step's filter")
+    };
+    stdio::send_fd(supervisor.as_fd(), listener.as_fd())
+        .step("pass the seccomp listener to the supervisor")
 }
 
 fn load_filter(ctx: &Context<'_>) -> SetupResult<()> {

@@ -146,6 +146,8 @@ pub struct Stdio {
     pub error: Option<OwnedFd>,
     /// Socket on which to send the master of a new terminal. The terminal then replaces all three streams.
     pub terminal: Option<OwnedFd>,
+    /// For a build step: the socket on which to send the listener of its `chown` filter.
+    pub chown_socket: Option<OwnedFd>,
     /// For an unsandboxed process: a close-on-exec descriptor whose closing signals that the program has started.
     pub exec_notifier: Option<OwnedFd>,
 }
@@ -258,7 +260,7 @@ fn build_and_start(
     ctx: &Context<'_>,
     slot: &SlotHandles<'_>,
     launch: &Launch,
-    stdio: Stdio,
+    mut stdio: Stdio,
     init_binary: Option<BorrowedFd<'_>>,
 ) -> SetupResult<Option<u32>> {
     prepare_init(ctx, slot)?;
@@ -292,6 +294,9 @@ fn build_and_start(
     let program = main.as_ref().map_or(program, |main| &main.program);
     let mut plan = program::plan(program)?;
     plan.entry = Some(ctx.entry);
+    if let Some(socket) = stdio.chown_socket.take().filter(|_| !ctx.filter.is_empty()) {
+        harden::report_foreign_owners(&socket)?;
+    }
     program::arrange_descriptors(ctx.wake.fd(), stdio, program.tty, init_binary, true)?;
     rlimits.set_open_files()?;
     let role = ProcessRole::task(ctx, launch);

@@ -59,9 +59,6 @@ impl<'a> MainProgram<'a> {
 
     /// Drops privileges and changes to the program's user.
     pub fn lock(&self, ctx: &Context<'_>, role: ProcessRole) -> SetupResult<()> {
-        if self.options.is_some_and(|it| it.container.build.is_some()) {
-            harden::ignore_foreign_owners(ctx)?;
-        }
         match (self.options, self.user.as_ref()) {
             (_, Some(user)) if self.allows_sudo => harden::harden_as_user(ctx, user)?,
             (Some(options), user) => {

@@ -1,13 +1,10 @@
-//! An additional filter for build steps, under which `chown` to an ID outside the sandbox's range
-//! succeeds and changes nothing. It relies on the main filter to block other ABIs.
-//!
-//! Archives record the owners of the machine that created them, and root restores those owners.
-//! The kernel would return `EINVAL`, because a user namespace cannot map several IDs to one.
+//! An additional filter for build steps, which passes a `chown` to an ID outside the sandbox's range
+//! to the supervisor. It relies on the main filter to block other ABIs.
 
 use prism_sys::filter::Instruction;
 
 use super::{
-    Action, JUMP_AT_LEAST, JUMP_EQUAL, LOAD, action_block, deny, instruction, load_argument,
+    Action, JUMP_AT_LEAST, JUMP_EQUAL, LOAD, RETURN, action_block, instruction, load_argument,
 };
 use crate::slots::IDS_PER_SLOT;
 
@@ -24,7 +21,7 @@ const CHOWN_CALLS: &[(libc::c_long, u32)] = &[
 /// The ID that means "keep the current one".
 const UNCHANGED: u32 = u32::MAX;
 
-/// The filter, ready for [`prism_sys::filter::load`].
+/// The filter, ready for [`prism_sys::filter::load_with_listener`].
 pub fn program() -> Vec<Instruction> {
     let mut out = vec![instruction(LOAD, 0, 0, 0)];
     for &(number, user) in CHOWN_CALLS {
@@ -34,8 +31,7 @@ pub fn program() -> Vec<Instruction> {
                 load_argument(argument),
                 instruction(JUMP_EQUAL, 2, 0, UNCHANGED),
                 instruction(JUMP_AT_LEAST, 0, 1, IDS_PER_SLOT),
-                // An errno of zero skips the call and reports success.
-                deny(0),
+                instruction(RETURN, 0, 0, libc::SECCOMP_RET_USER_NOTIF),
             ]);
         }
         block.extend(action_block(Action::Allow));

@@ -369,13 +369,13 @@ mod tests {
     }
 
     #[test]
-    fn only_a_chown_to_an_id_outside_the_sandbox_is_skipped() {
+    fn only_a_chown_to_an_id_outside_the_sandbox_reaches_the_supervisor() {
         let filter = foreign_owners::program();
         for (user, group, verdict) in [
             (65_535, 0, RETURN_ALLOW),
             (u32::MAX, u32::MAX, RETURN_ALLOW),
-            (65_536, 0, RETURN_ERRNO),
-            (u32::MAX, 114_762, RETURN_ERRNO),
+            (65_536, 0, libc::SECCOMP_RET_USER_NOTIF),
+            (u32::MAX, 114_762, libc::SECCOMP_RET_USER_NOTIF),
         ] {
             assert_eq!(
                 interpret(&filter, libc::SYS_fchown, &[1 << 20, user, group]),

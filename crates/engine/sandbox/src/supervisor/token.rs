@@ -29,6 +29,8 @@ pub enum Token {
     Lease,
     /// A finished command's background processes have output to discard.
     BackgroundOutput(usize),
+    /// A build step has sent its seccomp listener, or waits in `chown`.
+    Chown(usize),
 }
 
 impl Token {
@@ -46,6 +48,7 @@ impl Token {
             Self::InitRecords => (8, 0, 0),
             Self::Lease => (9, 0, 0),
             Self::BackgroundOutput(n) => (10, n, 0),
+            Self::Chown(n) => (11, n, 0),
         };
         kind | (m as u64) << 8 | (n as u64) << 16
     }
@@ -65,6 +68,7 @@ impl Token {
             7 => Self::ExecPipe(n),
             9 => Self::Lease,
             10 => Self::BackgroundOutput(n),
+            11 => Self::Chown(n),
             _ => Self::InitRecords,
         }
     }
@@ -101,6 +105,7 @@ mod tests {
             Token::InitRecords,
             Token::Lease,
             Token::BackgroundOutput(5),
+            Token::Chown(4),
         ] {
             assert_eq!(Token::unpack(token.pack()), token);
         }

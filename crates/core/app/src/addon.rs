@@ -1,5 +1,7 @@
 //! The database servers that `with` adds to an app.
 
+use std::collections::BTreeMap;
+
 use prism_spec::{AppSettings, SpecError};
 use prism_types::Name;
 use serde_json::{Value, json};
@@ -115,14 +117,29 @@ pub fn addons(settings: &AppSettings) -> Result<Vec<Addon>, SpecError> {
         .collect()
 }
 
+/// The images that the add-ons name.
+pub(crate) fn addon_images(settings: &AppSettings) -> BTreeMap<String, String> {
+    let image = |it: Addon| {
+        Some((
+            it.kind.name().to_owned(),
+            it.stated.get("image").as_str()?.to_owned(),
+        ))
+    };
+    addons(settings)
+        .into_iter()
+        .flatten()
+        .filter_map(image)
+        .collect()
+}
+
 /// Writes the image of each add-on that names none: its previous one, or else today's default.
 /// A later default must not reach an existing database, which another major version cannot open.
-pub(crate) fn pin_addon_images(settings: &mut AppSettings, previous: &AppSettings) {
+pub(crate) fn pin_addon_images(settings: &mut AppSettings, previous: &BTreeMap<String, String>) {
     for addon in addons(settings).unwrap_or_default() {
         let name = addon.kind.name();
-        let earlier = &previous.get("with")[name];
-        let image = earlier.as_str().or(earlier["image"].as_str());
-        let image = image.unwrap_or(addon.kind.default_image());
+        let image = previous
+            .get(name)
+            .map_or(addon.kind.default_image(), String::as_str);
         let pinned = match &settings.get("with")[name] {
             _ if !addon.stated.get("image").is_null() => continue,
             Value::Object(_) => json!({"image": image}),

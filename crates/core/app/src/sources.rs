@@ -1,10 +1,12 @@
 //! Combines the two sources of an app's settings: `prism.yaml`, and commands. The file wins while
 //! it has a field. A value from a command is remembered, and applies again when the field leaves.
 
+use std::collections::BTreeMap;
+
 use prism_spec::AppSettings;
 use serde_json::{Map, Value, json};
 
-use crate::addon::pin_addon_images;
+use crate::addon::{addon_images, pin_addon_images};
 use crate::{entries, volumes};
 
 /// The lists in which each entry has its own source. Any other list is one value.
@@ -20,6 +22,9 @@ pub struct SourcedSettings {
     /// The values from commands, as of the last edit. Only those that the file hides are read,
     /// because any setting that differs from the file is from a command.
     pub manual: AppSettings,
+    /// The image that each added server last had. A removed server returns with it, because its
+    /// volume stays.
+    pub server_images: BTreeMap<String, String>,
 }
 
 impl SourcedSettings {
@@ -51,13 +56,16 @@ impl SourcedSettings {
             settings,
             file,
             manual,
+            server_images: self.server_images.clone(),
         };
         merged.finish(patch, &self.settings)
     }
 
     fn finish(mut self, patch: &AppSettings, previous: &AppSettings) -> Self {
         self.settings.apply(patch);
-        pin_addon_images(&mut self.settings, previous);
+        self.server_images.extend(addon_images(previous));
+        pin_addon_images(&mut self.settings, &self.server_images);
+        self.server_images.extend(addon_images(&self.settings));
         // A patch repeats the file's entries in a list, so it does not show their source.
         let mut own = patch.clone();
         own.0.retain(|key, _| !MERGED_LISTS.contains(&key.as_str()));

@@ -166,3 +166,14 @@ fn a_server_is_present_exactly_while_the_file_names_it() {
     );
     assert_eq!(settings["with"], json!({"postgres": "postgres:17"}));
 }
+
+#[test]
+fn a_removed_add_on_returns_with_its_image() {
+    let with = |value: Value| Flags(json!({"with": {"postgres": value}}));
+    let app = after(&[
+        with(json!("postgis:15")),
+        with(json!(null)),
+        with(json!(true)),
+    ]);
+    assert_eq!(app.settings.get("with")["postgres"], "postgis:15");
+}

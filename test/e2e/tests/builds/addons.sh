@@ -16,3 +16,9 @@ same "$(wl get web-postgres -o json | field revision)" 1
 wl rm web; soon lacks web wl ls
 deploy web --with postgres=host --with redis=host
 same "$(sql 'SELECT * FROM orders') $(cache 'GET key')" '42 value'
+
+# A removed server returns with its image, and its volume goes with the app.
+deploy --name web --no-build --without redis; soon lacks web-redis wl ls
+deploy --name web --no-build --with redis; same "$(cache 'GET key')" value
+deploy --name web --no-build --without redis; soon lacks web-redis wl ls
+wl rm web --volumes; soon lacks web prismctl volume ls

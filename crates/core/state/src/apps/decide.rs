@@ -35,6 +35,7 @@ pub(super) fn apply(d: &mut ChangeBuilder<'_>, request: &AppRequest) -> Result<R
     new.retired = dropped.iter().map(|it| it.id).collect();
     new.workloads = members;
     drop_unused_releases(state, &mut new);
+    record_server_volumes(state, request, &mut new);
     if new.git.is_none() {
         remove_git_secrets(d, old)?;
     }
@@ -129,6 +130,17 @@ fn own_workload(
         }
         existing => Ok(existing.map(|it| it.id)),
     }
+}
+
+fn record_server_volumes(state: &State, request: &AppRequest, app: &mut AppRecord) {
+    app.server_volumes.retain(|key| state.volume(key).is_some());
+    let specs = request.workloads.iter().map(|(_, it)| &it.instance);
+    let created = specs
+        .filter(|it| !it.runs_app_code())
+        .flat_map(|it| &it.attached.volumes)
+        .filter(|it| it.size.is_some());
+    app.server_volumes
+        .extend(created.filter_map(|it| it.managed.clone()));
 }
 
 fn drop_unused_releases(state: &State, app: &mut AppRecord) {

@@ -18,6 +18,14 @@ pub(super) fn app_led_by<'a>(state: &'a State, workload: &WorkloadRecord) -> Opt
         .filter(|app| app.name == workload.name)
 }
 
+impl State {
+    /// The volumes of the present and former servers of the app that this workload leads, or led
+    /// until it was deleted.
+    pub(crate) fn server_volumes<'a>(&'a self, main: &'a WorkloadRecord) -> &'a BTreeSet<String> {
+        app_led_by(self, main).map_or(&main.server_volumes, |app| &app.server_volumes)
+    }
+}
+
 /// Copies an edit of the main workload into the settings. A spec without the app's label ends the app.
 pub(crate) fn applied(
     d: &mut ChangeBuilder<'_>,

@@ -39,6 +39,12 @@ pub struct AppRecord {
     /// The revision of the main workload whose completed rollout removes `retired`.
     #[serde(default)]
     pub retired_until: Option<u64>,
+    /// The image that each added server last had, including removed servers.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub server_images: BTreeMap<String, String>,
+    /// The keys of the volumes of added servers, including removed servers.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub server_volumes: BTreeSet<String>,
     /// Raised by each change. It is 0 until the record is stored.
     pub version: u64,
     /// The name of the token or certificate that made the last change.
@@ -65,6 +71,8 @@ impl AppRecord {
             workloads: BTreeMap::new(),
             retired: BTreeSet::new(),
             retired_until: None,
+            server_images: BTreeMap::new(),
+            server_volumes: BTreeSet::new(),
             version: 0,
             author: None,
             last_error: None,

@@ -19,13 +19,14 @@ impl State {
     }
 
     /// The image volumes of `members`, and the managed volumes that they created or could write
-    /// to. Each comes with whether other work uses it.
+    /// to, including those of an app's removed servers. Each comes with whether other work uses it.
     pub(crate) fn owned_volumes(
         &self,
         members: &[&WorkloadRecord],
         stack: Option<&StackRecord>,
     ) -> Vec<(&VolumeRecord, bool)> {
         let owns = |w: &WorkloadRecord, key: &str| is_image_volume(&w.namespace, &w.name, key);
+        let servers = members.iter().flat_map(|w| self.server_volumes(w));
         // A stack's record lists its volumes, which leaves out external ones.
         let mounted: BTreeSet<&str> = members
             .iter()
@@ -38,6 +39,7 @@ impl State {
             .filter(|volume| volume.size.is_some() || volume.read_only != Some(true))
             .filter_map(|volume| volume.managed.as_deref())
             .filter(|key| !self.workloads().any(|w| owns(w, key)))
+            .chain(servers.map(String::as_str))
             .collect();
         let shared = self.volumes_used_beside(members);
         self.volumes()

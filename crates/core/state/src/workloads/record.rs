@@ -57,6 +57,9 @@ pub struct WorkloadRecord {
     pub lost_slots: BTreeMap<u32, crate::LostSlot>,
     /// Whether the delete request includes the workload's volumes.
     pub remove_volumes: bool,
+    /// Set when an app's main workload is deleted, which ends the record that had these keys.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub server_volumes: BTreeSet<String>,
     /// Why the leader has not been able to remove those volumes since the last delete request.
     #[serde(default)]
     pub removal_error: Option<String>,

@@ -1,6 +1,6 @@
 //! Creates a workload from a spec, or updates it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use prism_spec::WorkloadSpec;
@@ -226,6 +226,7 @@ fn create(
         admitted_slots: Default::default(),
         disk_snapshots: BTreeMap::new(),
         remove_volumes: false,
+        server_volumes: BTreeSet::new(),
         removal_error: None,
         rollout: Rollout {
             awaits_dependencies,

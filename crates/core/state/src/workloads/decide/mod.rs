@@ -148,6 +148,7 @@ pub(crate) fn begin_delete(
     let record = WorkloadRecord {
         deleting: true,
         remove_volumes: volumes,
+        server_volumes: state.server_volumes(workload).clone(),
         removal_error: None,
         version: workload.version + 1,
         updated: d.now,

@@ -76,6 +76,7 @@ fn sources_of(record: &AppRecord) -> SourcedSettings {
         settings: record.settings.clone(),
         file: record.file.clone().unwrap_or_default(),
         manual: record.manual.clone(),
+        server_images: record.server_images.clone(),
     }
 }
 
@@ -110,6 +111,7 @@ impl EditedApp {
             None => sources_of(&old).patched(&patch_of(body)),
         };
         (record.settings, record.manual) = (new.settings, new.manual);
+        record.server_images = new.server_images;
         if let Some(source) = source {
             record.file.clone_from(&source.file);
             record.git = source.git.clone().map(|it| it.0);

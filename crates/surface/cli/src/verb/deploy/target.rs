@@ -196,6 +196,7 @@ impl DeployTarget {
             settings: read(&it.settings),
             file: read(&it.file),
             manual: read(&it.manual),
+            ..SourcedSettings::default()
         });
         let file = self.file().map(|it| &it.content.settings);
         stored.unwrap_or_default().deployed(file, patch).settings

@@ -89,8 +89,8 @@ pub(crate) struct Index {
     pub(crate) sizes: HashMap<Hash, u64>,
     /// Whether an index file lists a pack that is missing or truncated.
     pub(crate) has_lost_packs: bool,
-    /// Describes each index file that could not be read.
-    pub(crate) problems: Vec<String>,
+    /// The index files that could not be read.
+    pub(crate) corrupt_files: Vec<Hash>,
 }
 
 impl Index {
@@ -106,8 +106,8 @@ impl Index {
         parallel::share(files.len(), &|jobs| {
             for job in jobs {
                 let file: IndexFile = match repository.load("index", files[job].0) {
-                    Err(Error::Damaged(problem)) => {
-                        index.lock().problems.push(problem);
+                    Err(Error::Damaged(_)) => {
+                        index.lock().corrupt_files.push(files[job].0);
                         continue;
                     }
                     loaded => loaded?.unwrap_or_default(),

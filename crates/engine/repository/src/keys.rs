@@ -11,6 +11,7 @@ use crate::backend::with_rustic;
 use crate::cipher::Hash;
 use crate::error::{Error, Result, damaged, local};
 use crate::packer::PACK_BYTES;
+use crate::spares;
 use crate::storage::Storage;
 
 /// After this many attempts, about 10 seconds, a key without a config counts as abandoned.
@@ -41,6 +42,24 @@ pub(crate) fn read_config(storage: &Storage) -> Result<Option<Vec<u8>>> {
 
 /// Returns a repository's master key. With `create`, creates the repository if there is none.
 pub fn unlock(storage: &Storage, passphrase: &str, create: bool) -> Result<MasterKey> {
+    let key = match open_or_create(storage, passphrase, create) {
+        Err(Error::Damaged(_) | Error::WrongPassphrase) if has_restored_spares(storage) => {
+            open_or_create(storage, passphrase, create)
+        }
+        other => other,
+    }?;
+    if create {
+        // The next check repeats this, and reports a failure.
+        let _ = spares::update(storage);
+    }
+    Ok(key)
+}
+
+pub(crate) fn has_restored_spares(storage: &Storage) -> bool {
+    spares::restore(storage).is_ok_and(|files| !files.is_empty())
+}
+
+fn open_or_create(storage: &Storage, passphrase: &str, create: bool) -> Result<MasterKey> {
     let credentials = Credentials::Password(passphrase.to_owned());
     let first_keys = storage.list_ids("keys")?;
     for attempt in 0..2 * CREATE_ATTEMPTS {
@@ -93,7 +112,8 @@ pub fn remove_other_passphrases(storage: &Storage, passphrase: &str) -> Result<(
     let kept = Hash::from_id(&*kept.ok_or(Error::WrongPassphrase)?);
     keys.iter()
         .filter(|(id, _)| *id != kept)
-        .try_for_each(|(id, _)| storage.remove(&id.path_in("keys")))
+        .try_for_each(|(id, _)| storage.remove(&id.path_in("keys")))?;
+    spares::update(storage)
 }
 
 fn being_created() -> Error {

@@ -23,6 +23,7 @@ mod prune;
 mod repository;
 mod restore;
 mod snapshots;
+mod spares;
 mod storage;
 mod trees;
 

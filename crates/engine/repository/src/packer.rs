@@ -18,7 +18,7 @@ pub(crate) const PACK_BYTES: usize = 8 << 20;
 /// Rustic counts a pack's blobs in 16 bits.
 const PACK_BLOBS_MAX: usize = 10_000;
 /// The retry of an interrupted backup reuses the packs that were indexed.
-const INDEX_PACKS_MAX: usize = 128;
+pub(crate) const INDEX_PACKS_MAX: usize = 128;
 const INDEX_BLOBS_MAX: usize = 20_000;
 
 #[derive(Default)]

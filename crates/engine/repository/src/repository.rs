@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 
 use crate::cipher::{Cipher, Hash};
 use crate::error::{Error, Result, damaged, local};
-use crate::keys::{MasterKey, read_config};
+use crate::keys::{MasterKey, has_restored_spares, read_config};
 use crate::storage::Storage;
 
 /// The first byte of a compressed JSON file.
@@ -41,6 +41,15 @@ impl fmt::Debug for Repository {
 impl Repository {
     /// Opens a repository with the key that [`unlock`](crate::unlock) returned.
     pub fn open(storage: Storage, key: &MasterKey) -> Result<Self> {
+        match Self::open_as_found(storage.clone(), key) {
+            Err(Error::Damaged(_)) if has_restored_spares(&storage) => {
+                Self::open_as_found(storage, key)
+            }
+            other => other,
+        }
+    }
+
+    fn open_as_found(storage: Storage, key: &MasterKey) -> Result<Self> {
         let key = serde_json::from_str(&key.0).map_err(|_| Error::WrongPassphrase)?;
         let cipher = Cipher::new(&key).ok_or(Error::WrongPassphrase)?;
         let config = read_config(&storage)?.ok_or(Error::NoRepository)?;

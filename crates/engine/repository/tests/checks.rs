@@ -135,6 +135,47 @@ fn damage_outside_packs_is_reported() {
 
 #[test]
 #[needs(restic)]
+fn a_check_rebuilds_a_lost_index_file() {
+    for damage in [&corrupt("repo/index/*"), "rm repo/index/*"] {
+        let fixture = Fixture::new(TWO_FILES);
+        let snapshot = fixture.backup();
+        fixture.run(damage);
+        assert_eq!(damaged(&check(&fixture, CheckScope::Damaged)), [false]);
+        fixture.assert_restores(&snapshot, "volume");
+        fixture.restic("check --read-data");
+    }
+}
+
+#[test]
+fn a_spare_copy_replaces_a_lost_key_or_config() {
+    let corruptions = ["repo/keys/*", "repo/config"].map(corrupt);
+    let removals = ["repo/keys/*", "repo/config"].map(|it| format!("rm {it}"));
+    for damage in corruptions.iter().chain(&removals) {
+        let fixture = Fixture::new(TWO_FILES);
+        fixture.backup();
+        check(&fixture, CheckScope::Damaged);
+        fixture.run(damage);
+        let key = unlock(
+            &Storage::directory(&fixture.path("repo")),
+            PASSPHRASE,
+            false,
+        );
+        assert_eq!(key.as_ref(), Ok(&*KEY), "{damage}");
+    }
+}
+
+#[test]
+fn no_spare_copy_of_an_old_passphrase_remains() {
+    let fixture = Fixture::new("");
+    check(&fixture, CheckScope::Damaged);
+    let storage = Storage::directory(&fixture.path("repo"));
+    add_passphrase(&storage, PASSPHRASE, "new").unwrap();
+    remove_other_passphrases(&storage, "new").unwrap();
+    fixture.run("diff -r repo/keys repo/spare/keys");
+}
+
+#[test]
+#[needs(restic)]
 fn restic_finds_no_fault_after_a_repair() {
     let fixture = Fixture::new(TWO_FILES);
     fixture.backup();

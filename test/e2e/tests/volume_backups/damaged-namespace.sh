@@ -9,6 +9,6 @@ restore() { prismctl restore --repository "$PWD/repository" --passphrase-file pa
 backup=$(ls repository/cluster/snapshots | cut -c 1-8)
 truncate -s 10 repository/namespaces/default/snapshots/*
 fails "--backup $backup" restore
-rm repository/namespaces/default/config
+rm -r repository/namespaces/default/{config,spare}
 fails "--backup $backup" restore
 says '^restored the cluster' restore --backup "$backup"

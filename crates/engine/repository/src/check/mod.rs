@@ -2,6 +2,7 @@
 
 mod health;
 mod read_times;
+mod reindex;
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::SystemTime;
@@ -12,7 +13,7 @@ use crate::cipher::Hash;
 use crate::error::{Error, Result, damaged};
 use crate::index::Index;
 use crate::lock::{Lock, LockMode};
-use crate::{Progress, Repository, Snapshot, parallel};
+use crate::{Progress, Repository, Snapshot, parallel, spares};
 pub use health::SnapshotHealth;
 use read_times::ReadTimes;
 
@@ -49,11 +50,16 @@ impl Repository {
         progress: &Progress,
     ) -> Result<CheckReport> {
         // A full or read-only repository can still be read. The writes below report that problem.
-        let _lock = Lock::acquire(self, LockMode::Shared).ok();
+        let lock = Lock::acquire(self, LockMode::Shared).ok();
         // Snapshots come first, because a backup writes its index before them.
         let (snapshots, mut problems) = self.list_with_damage()?;
         problems.extend(self.check_keys()?);
-        let mut index = Index::load(self)?;
+        let trees = Vec::from_iter(snapshots.iter().map(|it| it.tree));
+        // A prune has packs that no index lists, and rewrites index files.
+        let mut index = match lock {
+            Some(_) => self.load_repaired_index(&trees, &mut problems)?,
+            None => Index::load(self)?,
+        };
         let mut times = ReadTimes::load(self, &index.sizes, now)?;
         let mut packs = times.select(scope, &index.sizes);
         packs.retain(|it| !index.damaged.contains(it));
@@ -75,7 +81,6 @@ impl Repository {
                 _ => {}
             }
         }
-        let trees = Vec::from_iter(snapshots.iter().map(|it| it.tree));
         let health = loop {
             if !bad.is_empty() || !index.damaged.is_empty() || index.has_lost_packs {
                 index = Index::load(self)?;
@@ -93,7 +98,8 @@ impl Repository {
         };
         let failure = times.save(self).err();
         problems.extend(failure.map(|it| format!("cannot record the check: {it}")));
-        problems.append(&mut index.problems);
+        let corrupt = index.corrupt_files.iter();
+        problems.extend(corrupt.map(|it| format!("{} is corrupt", it.path_in("index"))));
         problems.dedup();
         Ok(CheckReport {
             snapshots: snapshots.into_iter().zip(health).collect(),
@@ -103,11 +109,34 @@ impl Repository {
         })
     }
 
+    /// Rebuilds the index if one of its files is corrupt, or may be missing.
+    fn load_repaired_index(&self, trees: &[Hash], problems: &mut Vec<String>) -> Result<Index> {
+        let index = Index::load(self)?;
+        let lacks_blobs = || {
+            let health = self.tree_health(&index, trees, &|_| None);
+            health.is_ok_and(|all| all.iter().any(|it| it.is_damaged))
+        };
+        let has_unlisted_packs = self.storage.list_ids("data")?.len() > index.sizes.len();
+        if index.corrupt_files.is_empty() && !(has_unlisted_packs && lacks_blobs()) {
+            return Ok(index);
+        }
+        match self.reindex(&index) {
+            Ok(()) if index.corrupt_files.is_empty() => {}
+            Ok(()) => problems.push("an index file was corrupt, and has been rebuilt".to_owned()),
+            Err(error) => problems.push(format!("cannot rebuild the index: {error}")),
+        }
+        Index::load(self)
+    }
+
     /// Servers cache the master key, so backups would not notice that it can no longer be derived.
     fn check_keys(&self) -> Result<Vec<String>> {
+        let restored = spares::restore(&self.storage).unwrap_or_default();
+        let describe = |path: String| format!("{path} was damaged, and has been replaced");
+        let mut problems = Vec::from_iter(restored.into_iter().map(describe));
+        let failure = spares::update(&self.storage).err();
+        problems.extend(failure.map(|it| format!("cannot copy its key files: {it}")));
         let keys = self.storage.list_ids("keys")?;
-        let mut problems =
-            Vec::from_iter(keys.is_empty().then(|| "its key file is missing".into()));
+        problems.extend(keys.is_empty().then(|| "its key file is missing".into()));
         for (id, _) in keys {
             match self.storage.read_verified("keys", id) {
                 Err(Error::Damaged(problem)) => problems.push(problem),

@@ -14,7 +14,7 @@ use crate::contents::{is_zero, next_extent, read_padded};
 
 const MAX_THREADS: usize = 8;
 /// Fewer blocks are not worth a thread.
-const BLOCKS_PER_THREAD: usize = 32;
+const BLOCKS_PER_THREAD: usize = 64;
 
 type Hash = [u8; 16];
 /// The hash of zeros of any length.
@@ -67,8 +67,11 @@ impl Blocks {
         apply: &mut dyn FnMut(BlockChange<'_>) -> io::Result<()>,
     ) -> io::Result<Self> {
         let size = if self.hashes.is_empty() {
-            // Larger files use larger blocks, to keep the list of hashes short.
-            (length / 4096).next_power_of_two().clamp(64 << 10, 1 << 20)
+            // A database's scattered writes would change most large blocks within seconds. Only
+            // very large files use them, to keep the list of hashes short.
+            (length / 32_768)
+                .next_power_of_two()
+                .clamp(32 << 10, 1 << 20)
         } else {
             self.size
         };

@@ -14,6 +14,11 @@ use crate::spool::Spool;
 use crate::walk::{is_unchanged, version_of};
 use crate::{Entry, Kind, Timestamp, Tree, at, changed, check_deadline};
 
+/// Writing the copy of a smaller file to the disk costs little.
+const LARGE_FILE_BYTES: u64 = 32 << 20;
+/// Opening a file and its copy takes about as long as comparing this many bytes.
+const SMALL_FILE_COST: u64 = 64 << 10;
+
 /// Which files a capture copies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CaptureMode {
@@ -136,11 +141,10 @@ impl Capture {
 
     /// Copies the changes so far, to shorten the freeze.
     pub fn catch_up(&mut self) -> io::Result<()> {
-        // A new barrier only helps files that were changing.
-        let barrier = if self.spooled.is_empty() {
-            self.barrier
-        } else {
+        let barrier = if self.is_barrier_useful()? {
             Barrier::new(&self.tree)?
+        } else {
+            self.barrier
         };
         self.list_again(None)?;
         self.barrier = barrier;
@@ -158,6 +162,26 @@ impl Capture {
             }
         }
         self.copy_changes(None)
+    }
+
+    /// A new barrier saves the freeze from comparing the copied files that have come to rest. It also
+    /// writes all copies to the disk, which is wasted if most of their data is still changing.
+    fn is_barrier_useful(&self) -> io::Result<bool> {
+        let (mut resting, mut changing) = (0_u64, 0_u64);
+        for entry in self.entries.iter().filter(|entry| self.is_spooled(entry)) {
+            let is_resting = entry.size < LARGE_FILE_BYTES
+                || match self.tree.open(entry)? {
+                    Some(file) => is_unchanged(&file, entry)?,
+                    None => true,
+                };
+            let sum = if is_resting {
+                &mut resting
+            } else {
+                &mut changing
+            };
+            *sum = sum.saturating_add(entry.size.max(SMALL_FILE_COST));
+        }
+        Ok(!self.spooled.is_empty() && resting >= changing)
     }
 
     /// Copies the remaining changes. All writers must be frozen.

@@ -6,6 +6,7 @@
 
 mod agent_step;
 mod agent_turn;
+mod backup_load;
 mod beside_parallel;
 mod beside_xargs;
 mod burst;
@@ -93,6 +94,11 @@ const BENCHES: &[Bench] = &[
         name: "agent-wake",
         about: "the part of agent-step that compares waking a frozen agent that imports openai with a cold start",
         run: agent_step::run_warm_wake,
+    },
+    Bench {
+        name: "backup-load",
+        about: "throughput of PostgreSQL under pgbench, with and without a backup of its volume every minute",
+        run: backup_load::run,
     },
     Bench {
         name: "beside-parallel",

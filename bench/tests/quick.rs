@@ -243,6 +243,12 @@ fn volume_backups_are_compared_with_restic_and_rsync_or_report_why_not() {
 }
 
 #[test]
+#[needs(root, iproute2, postgres)]
+fn postgres_is_measured_with_and_without_backups() {
+    check("backup-load", &["ratio", "longest_freeze_ms"], &[]);
+}
+
+#[test]
 fn failover_with_stored_jobs_and_agents_loses_nothing() {
     let metrics = &check("failover", &["median_ms"], &[])["metrics"];
     assert_eq!(metrics["large_state"]["lost"], 0, "{metrics}");

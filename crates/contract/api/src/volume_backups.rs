@@ -98,6 +98,8 @@ wire! {
         pub damaged: Option<bool>,
         /// Whether retention keeps it because the next backup was much smaller.
         pub before_shrink: Option<bool>,
+        /// Whether another cluster wrote it, such as a drill or the cluster that this one was restored from.
+        pub other_cluster: Option<bool>,
     }
 
     /// The state of a volume's backups.

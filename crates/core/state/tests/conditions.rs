@@ -113,3 +113,13 @@ fn a_failed_vault_refresh_is_a_condition_of_its_namespace() {
         .in_namespace(&name("default"));
     assert_eq!(state.derive_conditions(TimeMs(0)), [key.warning("sealed")]);
 }
+
+#[test]
+fn even_a_new_leader_clears_the_advice_about_a_volume_at_once() {
+    let mut monitor = Monitor::new();
+    let lost = ConditionKind::VolumeUnavailable
+        .of("db")
+        .critical("it is lost");
+    assert_eq!(monitor.check(0, &[lost]), ["condition.raised"]);
+    assert_eq!(monitor.check(5, &[]), ["condition.cleared"]);
+}

@@ -41,6 +41,10 @@ pub struct NodeOffers {
     /// The guards that the node has stored and enforces.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub data_guards: DataGuards,
+    /// Whether the node has restarted, and no leader has sent the guards again. A leader does so
+    /// once it has looked for backups that are newer than the node's data.
+    #[serde(skip_serializing_if = "is_default")]
+    pub awaits_data_guards: bool,
     /// Whether the volumes are in the cache of local runs, where users remove them by hand.
     #[serde(skip_serializing_if = "is_default")]
     pub volumes_in_cache: bool,
@@ -109,6 +113,7 @@ impl Default for NodeOffers {
             volume_generations: BTreeMap::new(),
             backup_generations: BTreeMap::new(),
             data_guards: DataGuards::new(),
+            awaits_data_guards: false,
             volumes_in_cache: false,
             devices: BTreeMap::new(),
             kinds: BTreeSet::from([Self::DEFAULT_KIND.to_owned()]),

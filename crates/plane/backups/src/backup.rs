@@ -5,7 +5,7 @@ use prism_state::{OperationOutcome, State};
 use prism_types::{Millis, Name, NodeId, Reason, Rejection};
 
 use crate::data::{DataSource, locate};
-use crate::generations::{self, Generation};
+use crate::generations::{self, BackupGeneration};
 use crate::metadata::{SnapshotMetadata, catalog_entry};
 use crate::{Operation, RepositoryPart};
 
@@ -127,7 +127,7 @@ async fn describe(
     Box::pin(generations::list_once(&op.service, part)).await?;
     let mut described = Vec::new();
     for source in sources {
-        let generation = generations::advance(op, node, &source.subject).await?;
+        let generation = generations::advance(op, node, &source).await?;
         let add = |state: &State| with_metadata(state, op, source, generation);
         described.push(op.service.control.read(add).await);
     }
@@ -138,7 +138,7 @@ fn with_metadata(
     state: &State,
     op: &Operation,
     source: DataSource,
-    generation: Generation,
+    generation: BackupGeneration,
 ) -> BackupSource {
     let finals = state
         .backups_of(&source.subject)

@@ -134,7 +134,7 @@ pub(crate) async fn read_part(
 }
 
 /// Marks this cluster's backups as damaged, so that their loss is reported. Removes and returns
-/// the others, and those of a repository whose list is being read anew.
+/// the others, and those of a repository whose list is being read again.
 pub(crate) async fn record_missing(
     service: &Backups,
     keys: BTreeSet<BackupKey>,

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::{StreamExt, stream};
 use prism_gateway::backups::OperationProgress;
 use prism_protocol::data_tasks::{CheckScope, DataOutcome, DataProgress, DataTaskSpec};
 use prism_state::{
@@ -18,6 +19,13 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const SCAN_INTERVAL: Duration = Duration::from_secs(60);
 /// A check that takes longer than this keeps the daily ones from running.
 const CHECK_TIME_MAX: Duration = Duration::from_hours(24);
+/// Restarted services wait for the first listings. Each one derives a key, which takes much memory.
+const LISTINGS_AT_ONCE: usize = 2;
+
+async fn list(service: &Backups, part: RepositoryPart) {
+    // The next scan tries again, and the part's next backup or check reports the error.
+    let _ = generations::list_once(service, &part).await;
+}
 
 pub(crate) async fn watch(service: Arc<Backups>) {
     let (control, mut due) = (&service.control, VecDeque::new());
@@ -29,10 +37,12 @@ pub(crate) async fn watch(service: Arc<Backups>) {
     loop {
         runner.pause().await;
         if due.is_empty() && scanned.is_none_or(|at| at.elapsed() >= SCAN_INTERVAL) {
-            for part in control.read(State::written_parts).await.keys() {
-                // The next scan tries again, and the part's next backup or check reports the error.
-                let _ = generations::list_once(&service, part).await;
-            }
+            let parts = control.read(State::written_parts).await;
+            let listings = stream::iter(parts.into_keys());
+            listings
+                .for_each_concurrent(LISTINGS_AT_ONCE, |part| list(&service, part))
+                .await;
+            service.first_listing.cancel();
             due.extend(control.read(|state| state.due_checks(control.now())).await);
             scanned = Some(Instant::now());
         }

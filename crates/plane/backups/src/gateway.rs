@@ -28,6 +28,7 @@ pub fn backup_service(control: Control) -> Arc<dyn BackupService> {
         written: Mutex::default(),
         deleted: Mutex::default(),
         listed: Mutex::default(),
+        first_listing: CancellationToken::new(),
         suspect: Mutex::default(),
         checking: Mutex::default(),
     })

@@ -8,13 +8,14 @@ use prism_protocol::rpc;
 use prism_state::{Command, DataFormat, DataSubject, OperationRecord, State, VolumeCommand};
 use prism_types::{NodeId, Reason, Rejection};
 
+use crate::data::DataSource;
 use crate::{Backups, Operation, RepositoryPart, catalog, pruning};
 
 const REPORT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// See [`prism_state::BackupRecord::generation`] and its `volume_generation`.
 #[derive(Clone, Copy)]
-pub(crate) struct Generation {
+pub(crate) struct BackupGeneration {
     pub backup: u64,
     pub volume: Option<u64>,
 }
@@ -54,29 +55,20 @@ pub(crate) async fn hold_outdated(service: &Backups) -> Result<(), Rejection> {
     Ok(())
 }
 
-/// Fails if the volume has gone back in time. A node that cannot store the generation, because it
+/// Fails if the data has gone back in time. A node that cannot store the generation, because it
 /// is older or its disk is full, still gets its backup.
 pub(crate) async fn advance(
     op: &Operation,
     node: NodeId,
-    subject: &DataSubject,
-) -> Result<Generation, Rejection> {
-    let control = &op.service.control;
-    let mut next = Generation {
+    source: &DataSource,
+) -> Result<BackupGeneration, Rejection> {
+    let (control, subject) = (&op.service.control, &source.subject);
+    let mut next = BackupGeneration {
         backup: control.read(|it| it.next_backup_generation(subject)).await,
         volume: None,
     };
-    let DataSubject::Volume(key) = subject else {
-        return Ok(next);
-    };
-    let find = |state: &State| -> Result<_, Rejection> {
-        state.require_data_node(subject)?;
-        let format = state.node(node).map(|it| it.record().facts.data_format);
-        let can_store = format.is_some_and(|it| DataFormat::from_reported(it) >= DataFormat::Turns);
-        let volume = state.volume_on(key, node).filter(|_| can_store);
-        Ok(volume.map(|it| (it.generation, it.backup_generation)))
-    };
-    let Some((copy, known)) = control.read(find).await?.filter(|_| next.backup > 0) else {
+    let expected = control.read(|it| expected_generations(it, subject, node));
+    let Some((copy, known)) = expected.await?.filter(|_| next.backup > 0) else {
         return Ok(next);
     };
     let client = control.node(node).ok_or_else(|| {
@@ -86,7 +78,7 @@ pub(crate) async fn advance(
         )
     })?;
     let call = rpc::SetBackupGeneration {
-        key: key.clone(),
+        data: source.data.clone(),
         known,
         generation: next.backup,
     };
@@ -94,12 +86,34 @@ pub(crate) async fn advance(
         Err(error) if error.reason == Reason::Pressure => return Ok(next),
         other => other?,
     }
-    let is_reported = |state: &State, _: &OperationRecord| {
-        let volume = state.volume_on(key, node);
-        volume.is_some_and(|it| it.backup_generation >= next.backup)
+    let is_reported = |state: &State, _: &OperationRecord| match subject {
+        DataSubject::Volume(key) => state
+            .volume_on(key, node)
+            .is_some_and(|it| it.backup_generation >= next.backup),
+        _ => true,
     };
     if op.wait_until(REPORT_TIMEOUT, &is_reported).await {
         next.volume = Some(copy);
     }
     Ok(next)
+}
+
+/// The generations of the copy and of the last backup that the node must have, if it stores them.
+fn expected_generations(
+    state: &State,
+    subject: &DataSubject,
+    node: NodeId,
+) -> Result<Option<(u64, u64)>, Rejection> {
+    let expected = match subject {
+        DataSubject::Volume(key) => {
+            state.require_data_node(subject)?;
+            let volume = state.volume_on(key, node);
+            volume.map(|it| (it.generation, it.backup_generation))
+        }
+        DataSubject::Replica { .. } => Some((0, state.disk_backup_generation(subject))),
+        DataSubject::Sandbox { .. } | DataSubject::Cluster => None,
+    };
+    let format = state.node(node).map(|it| it.record().facts.data_format);
+    let can_store = format.is_some_and(|it| DataFormat::from_reported(it) >= DataFormat::Turns);
+    Ok(expected.filter(|_| can_store))
 }

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use prism_lifecycle::SavedInstance;
 use prism_types::offer::DataGuards;
 use prism_types::{BootMs, InstanceId, Millis};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use crate::held_starts::{HeldStart, HeldStarts};
@@ -20,6 +20,8 @@ const FILE: &str = "data-guards.json";
 const RENEWAL_WAIT: Duration = Duration::from_secs(5);
 /// How long after the daemon's start the users of unguarded volumes wait for a leader.
 const HANDSHAKE_WAIT: Duration = Duration::from_secs(5);
+/// An older leader never confirms guards that have not changed.
+const CONFIRMATION_WAIT: Duration = Duration::from_secs(30);
 /// A connected node gets a lease within this time, so a shorter wait is not reported.
 const QUIET_WAIT: Duration = Duration::from_secs(2);
 /// A century, which lifts an earlier lease.
@@ -31,6 +33,8 @@ pub(crate) struct GuardStore {
     writing: Mutex<()>,
     /// Cancelled once a leader has said which instances it wants.
     pub(crate) first_handshake: CancellationToken,
+    /// Cancelled once a leader has compared the guarded data with its repositories.
+    pub(crate) confirmed: CancellationToken,
     opened: Instant,
     held: HeldStarts,
     /// The instances that an operator has forced to start, with the node's lease at that time.
@@ -41,8 +45,14 @@ impl GuardStore {
     /// The leader sends missing guards again, because the node's offers list them.
     pub(crate) fn open(data_dir: &Path) -> Self {
         let bytes = fs::read(data_dir.join(FILE)).unwrap_or_default();
+        let guards: DataGuards = serde_json::from_slice(&bytes).unwrap_or_default();
+        let confirmed = CancellationToken::new();
+        if guards.is_empty() {
+            confirmed.cancel();
+        }
         Self {
-            current: Mutex::new(serde_json::from_slice(&bytes).unwrap_or_default()),
+            current: Mutex::new(guards),
+            confirmed,
             writing: Mutex::new(()),
             first_handshake: CancellationToken::new(),
             opened: Instant::now(),
@@ -116,9 +126,15 @@ pub(crate) async fn admit(
         let start = HeldStart::new(record, extra < UNLIMITED, needs_secrets);
         store.held.until_forced(&shared.config, start).await;
     };
+    let lease = async {
+        shared.agents.lease.acquire(extra).await;
+        let _older_leader = timeout(CONFIRMATION_WAIT, store.confirmed.cancelled()).await;
+        store.confirmed.cancel();
+        shared.agents.lease.acquire(extra).await
+    };
     tokio::select! {
         biased;
-        until = shared.agents.lease.acquire(extra) => (extra < UNLIMITED).then_some(until),
+        until = lease => (extra < UNLIMITED).then_some(until),
         () = forced => {
             let lease = latest_lease(shared);
             store.forced.lock().insert(record.id, lease);
@@ -133,8 +149,7 @@ fn latest_lease(shared: &WorkerShared) -> Option<BootMs> {
 
 /// Stores and enforces new guards, then reports them. Blocking.
 pub(crate) fn set(shared: &WorkerShared, guards: DataGuards) -> io::Result<()> {
-    let renewal =
-        async { tokio::time::timeout(RENEWAL_WAIT, shared.agents.lease.acquire(Millis(0))).await };
+    let renewal = async { timeout(RENEWAL_WAIT, shared.agents.lease.acquire(Millis(0))).await };
     tokio::runtime::Handle::current().block_on(renewal)?;
     let _writing = shared.data_guards.writing.lock();
     prism_fs::replace(
@@ -146,6 +161,7 @@ pub(crate) fn set(shared: &WorkerShared, guards: DataGuards) -> io::Result<()> {
     affected.extend(guards.clone());
     set_deadlines(shared, &affected);
     *current = guards;
+    shared.data_guards.confirmed.cancel();
     shared.offers_changed.notify_one();
     Ok(())
 }

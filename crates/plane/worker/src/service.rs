@@ -433,7 +433,7 @@ impl NodeRpc for Service {
             SurveyOwnFiles { id, groups } => self.survey_own_files(id, groups),
             CanInheritFiles { key, source } => self.can_inherit_files(key, source),
             InheritFiles { key, source, at, is_file } => self.inherit_files(key, source, at, is_file),
-            SetBackupGeneration { key, known, generation } => self.blocking(move |s| generations::set_for_backup(s, &key, known, generation)),
+            SetBackupGeneration { data, known, generation } => self.blocking(move |s| generations::set_for_backup(s, &data, known, generation)),
             DiscardCopy { copy } => self.blocking(move |s| data_tasks::discard(s, copy)),
         })
     }

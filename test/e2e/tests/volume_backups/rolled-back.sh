@@ -24,8 +24,14 @@ volume backup data
 
 echo first > note; tar -cf note.tar note
 volume import local note.tar --node s1; volume backup local
+prismctl workload apply - << END
+workload: counter
+command: [sh, -c, 'echo start >> /data/starts; exec sleep 1000']
+volumes: [{name: local, at: /data}]
+END
 power_off s1; cp -a s1/data s1.snapshot; start_server
 volume backup local
 revert s1; start_server
 soon says '^local .*ROLLED_BACK' volume ls
 says '^data .*AVAILABLE' volume ls
+[ "$(cat s1/data/worker/volumes/default.local*/data/starts)" = start ]

@@ -89,7 +89,7 @@ pub enum CheckScope {
     All,
 }
 
-/// What a check found.
+/// The findings of a check.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CheckOutcome {
     /// Every readable snapshot.

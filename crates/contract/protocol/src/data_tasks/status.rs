@@ -50,7 +50,7 @@ pub struct DataOutcome {
     pub frozen: Option<Millis>,
     /// Problems to show to the user, such as owners that the node cannot represent.
     pub warnings: Vec<String>,
-    /// What a check found.
+    /// The findings of a check.
     #[serde(default)]
     pub check: Option<CheckOutcome>,
 }

@@ -14,7 +14,7 @@ use prism_types::workload_metrics::{MetricSample, TrafficReport};
 use prism_types::{Id, InstanceId, TimeMs, WorkloadId};
 
 use super::declare::node_calls;
-use crate::data_tasks::{CopyCommit, DataPhase, DataTaskSpec, DataTaskStatus, InputChunk};
+use crate::data_tasks::{CopyCommit, DataPhase, DataRef, DataTaskSpec, DataTaskStatus, InputChunk};
 use crate::logs::{LinePage, LogBlock, LogFilter, LogListing, LogRange};
 use crate::versions::{NAMED, OLDEST, STAGING, STREAMS};
 use crate::{
@@ -94,7 +94,7 @@ node_calls! {
     /// Removes a staged copy and cancels its task, if they exist.
     DiscardCopy { copy: Id } -> (), since STREAMS;
     /// Deletes the node's outdated copy of a replica's disks or a sandbox's files, unless it is in use.
-    RemoveOldCopy { data: crate::data_tasks::DataRef } -> (), since STREAMS;
+    RemoveOldCopy { data: DataRef } -> (), since STREAMS;
     /// Replaces the node's data guards. Its offers list them once they are in effect.
     SetDataGuards { guards: prism_types::offer::DataGuards } -> (), since STREAMS;
     /// Lists the logs of some workloads and agents, or of all. Waits up to 20 s while the
@@ -161,9 +161,9 @@ node_calls! {
     CanInheritFiles { key: String, source: InstanceId } -> bool, since STREAMS;
     /// Reserves a managed volume for the files that `source` has at `at` once it has stopped.
     InheritFiles { key: String, source: InstanceId, at: String, is_file: bool } -> (), since STREAMS;
-    /// Stores the generation of a backup with a volume's files, unless they have a lower one than
-    /// `known`. The node's offers then list it. Needs a node with data format 5.
-    SetBackupGeneration { key: String, known: u64, generation: u64 } -> (), since STREAMS;
+    /// Stores the generation of a backup with a volume or a VM's disks, unless they have a lower
+    /// one than `known`. The node's offers then list a volume's. Needs a node with data format 5.
+    SetBackupGeneration { data: DataRef, known: u64, generation: u64 } -> (), since STREAMS;
 }
 
 impl NodeRequest {

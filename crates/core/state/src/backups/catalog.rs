@@ -51,14 +51,14 @@ pub struct BackupRecord {
     /// for backups from before data format 5.
     #[serde(default)]
     pub generation: u64,
-    /// The [generation of the volume's copy](crate::VolumeRecord::generation). Set only if the node
-    /// had stored this backup's generation with the files.
+    /// The [generation of the volume's copy](crate::VolumeRecord::generation), or 0 for a VM's
+    /// disks. Set only if the node had stored this backup's generation with the files.
     #[serde(default)]
     pub volume_generation: Option<u64>,
     /// Whether the next backup was much smaller. Retention keeps this one until that is resolved.
     #[serde(default)]
     pub is_before_shrink: bool,
-    /// What the latest check of the repository found.
+    /// The result of the repository's latest check.
     #[serde(default)]
     pub integrity: crate::BackupIntegrity,
 }
@@ -143,6 +143,18 @@ impl State {
             _ => None,
         };
         listed.max(stored).unwrap_or(0)
+    }
+
+    /// The generation that a VM's disks stored for their latest backup, or 0. Disks that have a
+    /// lower one have gone back in time.
+    pub fn disk_backup_generation(&self, subject: &DataSubject) -> u64 {
+        let latest = self
+            .backups_of(subject)
+            .iter()
+            .rfind(|it| self.owns_backup(it));
+        latest
+            .filter(|it| !it.is_final && it.volume_generation.is_some())
+            .map_or(0, |it| it.generation)
     }
 
     /// Finds a backup by a prefix of its ID, or else returns the latest.

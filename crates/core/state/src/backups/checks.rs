@@ -10,7 +10,7 @@ use crate::{BackupRecord, DataFormat, RepositoryRecord, State};
 /// The delay before a part's first check, and after a failed one.
 const RETRY_DELAY: Millis = Millis(3_600_000);
 
-/// What is known about the data that a backup needs.
+/// The known state of the data that a backup needs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct BackupIntegrity {
@@ -32,7 +32,7 @@ pub struct PartCheck {
     pub finished: Option<TimeMs>,
     /// When a check last read a share of the data, or all of it.
     pub read: Option<TimeMs>,
-    /// What the latest check found.
+    /// The findings of the latest check.
     pub findings: CheckFindings,
 }
 

@@ -20,7 +20,7 @@ const FOLLOW_UP_DELAY: Backoff = Backoff::from_millis(2_000, Millis::DAY.0);
 /// the limit for on-demand backups is left to users.
 const UNSCHEDULED_MAX: usize = 200;
 
-/// What a repository's newest cluster backup lacks.
+/// The changes that a repository's newest cluster backup lacks.
 #[derive(Clone, Copy)]
 enum Omission<'a> {
     /// The settings of another repository.

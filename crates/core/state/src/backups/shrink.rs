@@ -30,11 +30,16 @@ impl State {
 
 pub(super) fn describe(before: &BackupRecord, after: &BackupRecord) -> String {
     format!(
-        "shrank from {} to {} bytes, so backup {:.12} from {} is kept; restore it, or confirm the change with `prismctl volume accept {}`",
+        "shrank from {} to {} bytes, so the backup from {} is kept; run `{}`, or confirm the change with `prismctl volume accept {}`",
         before.bytes,
         after.bytes,
-        before.key.id,
         before.time.utc(),
+        restore_command(before),
         before.key.subject.name()
     )
+}
+
+pub(super) fn restore_command(backup: &BackupRecord) -> String {
+    let (name, id) = (backup.key.subject.name(), &backup.key.id);
+    format!("prismctl volume restore {name} --backup {id:.12}")
 }

@@ -30,6 +30,26 @@ impl State {
         })
     }
 
+    /// Warns if a backup is the latest, but from after the data shrank. A restored cluster does not
+    /// know which shrinks were accepted, and so considers them all.
+    pub fn shrunk_backup_warning(&self, key: &BackupKey) -> Option<String> {
+        let subject = &key.subject;
+        let latest = self.latest_backup(subject).filter(|it| it.key == *key)?;
+        let earlier = self.backups_of(subject).iter().rev();
+        let larger = earlier
+            .filter(|it| it.cluster == latest.cluster && it.position() < latest.position())
+            .take_while(|it| !it.is_final)
+            .filter(|it| it.is_before_shrink || !self.owns_backup(it))
+            .find(|it| shrink::has_shrunk(it, latest) && !it.integrity.is_damaged)?;
+        Some(format!(
+            "{subject} had shrunk from {} to {} bytes before this backup; to get its data from {}, run `{}`",
+            larger.bytes,
+            latest.bytes,
+            larger.time.utc(),
+            shrink::restore_command(larger)
+        ))
+    }
+
     pub(crate) fn trust_conditions(&self, now: TimeMs) -> Vec<Condition> {
         let mut found = Vec::new();
         for volume in self.volumes().filter(|it| it.is_rolled_back()) {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use prism_types::{Condition, ConditionKey, ConditionSeverity, Millis, TimeMs};
+use prism_types::{Condition, ConditionKey, ConditionKind, ConditionSeverity, Millis, TimeMs};
 use serde::{Deserialize, Serialize};
 
 use crate::{ClusterCommand, DataFormat, State};
@@ -30,6 +30,18 @@ impl State {
     /// The raised conditions, in key order.
     pub fn conditions(&self) -> impl Iterator<Item = &ConditionRecord> {
         self.conditions.values()
+    }
+}
+
+/// These conditions follow from the state alone. They must not linger, because their advice
+/// replaces or deletes data.
+fn is_about_data(condition: &Condition) -> bool {
+    match condition.key.kind {
+        ConditionKind::VolumeUnavailable => condition.severity == ConditionSeverity::Critical,
+        ConditionKind::VolumeRolledBack
+        | ConditionKind::BackupDamaged
+        | ConditionKind::BackupShrank => true,
+        _ => false,
     }
 }
 
@@ -67,7 +79,10 @@ impl ConditionTracker {
         for (&key, &new) in &observed {
             let delay = match state.conditions.get(key).map(|it| &it.condition) {
                 Some(old) if old == new => continue,
-                Some(old) if old.severity >= new.severity => MESSAGE_INTERVAL,
+                Some(old) if is_about_data(old) => 0,
+                Some(old) if old.severity >= new.severity => {
+                    MESSAGE_INTERVAL
+                }
                 _ if new.severity == ConditionSeverity::Critical => 0,
                 _ => RAISE_DELAY,
             };
@@ -75,9 +90,13 @@ impl ConditionTracker {
                 set.push(new.clone());
             }
         }
-        for key in state.conditions.keys() {
-            let may_clear = elapsed.0 >= TAKEOVER_GRACE && clear.len() < BATCH_MAX;
-            if !observed.contains_key(key) && is_due(key, false, CLEAR_DELAY, may_clear) {
+        for (key, old) in &state.conditions {
+            let (grace, delay) = match is_about_data(&old.condition) {
+                true => (0, 0),
+                false => (TAKEOVER_GRACE, CLEAR_DELAY),
+            };
+            let may_clear = elapsed.0 >= grace && clear.len() < BATCH_MAX;
+            if !observed.contains_key(key) && is_due(key, false, delay, may_clear) {
                 clear.push(key.clone());
             }
         }

@@ -3,6 +3,7 @@
 
 pub(crate) mod decide;
 mod disks;
+pub(crate) mod forgotten;
 mod hold;
 mod plan;
 mod recovery;

@@ -183,7 +183,9 @@ impl State {
         online
             .filter_map(|node| {
                 let guards = wanted.remove(&node.id).unwrap_or_default();
-                (guards != node.offers.data_guards).then_some((node.id, guards))
+                let is_outdated =
+                    guards != node.offers.data_guards || node.offers.awaits_data_guards;
+                is_outdated.then_some((node.id, guards))
             })
             .collect()
     }

@@ -84,7 +84,7 @@ pub(super) fn apply(
         ));
     }
     switch_volumes(d, record, transfer)?;
-    bind_slots(d, record, transfer.target);
+    bind_slots(d, &record.subjects, transfer.target);
     let Some(source) = transfer.former_node() else {
         return Ok(());
     };
@@ -161,14 +161,14 @@ fn switch_volumes(
 }
 
 /// Also stores unchanged workloads, which makes their controllers notice that lost data is back.
-fn bind_slots(d: &mut ChangeBuilder<'_>, record: &OperationRecord, target: NodeId) {
+pub(super) fn bind_slots(d: &mut ChangeBuilder<'_>, subjects: &[DataSubject], target: NodeId) {
     let state = d.state;
     let index = UserIndex::new(state, false);
     let mut changed = BTreeMap::<WorkloadId, WorkloadRecord>::new();
     let is_here = |it: &DataSubject| {
-        record.subjects.contains(it) || state.last_data_node(it).is_none_or(|node| node == target)
+        subjects.contains(it) || state.last_data_node(it).is_none_or(|node| node == target)
     };
-    for user in index.group(&record.subjects).users {
+    for user in index.group(subjects).users {
         let Some((old, slot)) = user.slot else {
             continue;
         };
@@ -176,7 +176,7 @@ fn bind_slots(d: &mut ChangeBuilder<'_>, record: &OperationRecord, target: NodeI
         if user
             .data
             .iter()
-            .any(|it| matches!(it, DataSubject::Replica { .. }) && record.subjects.contains(it))
+            .any(|it| matches!(it, DataSubject::Replica { .. }) && subjects.contains(it))
         {
             new.lost_slots.remove(&slot);
         }

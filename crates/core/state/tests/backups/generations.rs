@@ -137,3 +137,38 @@ fn an_interrupted_backup_holds_nothing() {
         assert_eq!(volume_state(&w), VolumeState::Available);
     }
 }
+
+#[test]
+fn a_hold_cancels_the_jobs_that_mount_the_volume() {
+    let mut w = world();
+    w.ok(report_at(0, 2));
+    let mut spec = crate::common::array(1);
+    let mount = serde_json::json!({"name": "db", "at": "/db", "managed": DB});
+    spec.attached
+        .volumes
+        .push(serde_json::from_value(mount).unwrap());
+    let job = w.submit(1, spec);
+    w.ok(report_at(0, 1));
+    assert_eq!(w.job_state(job), prism_types::JobState::Cancelled);
+}
+
+#[test]
+fn a_copy_from_a_forgotten_move_becomes_the_current_one() {
+    let mut target = report(1, &[DB]);
+    if let Command::Cluster(ClusterCommand::RegisterNode(node)) = &mut target {
+        node.offers.volume_generations.insert(DB.into(), 1);
+    }
+    for reports in [
+        vec![target.clone(), report(0, &[])],
+        vec![report(0, &[]), target.clone()],
+        vec![target.clone(), report(0, &[DB])],
+    ] {
+        let mut w = world();
+        w.ok(report(1, &[]));
+        for report in reports {
+            w.ok(report);
+        }
+        assert_eq!(volume_state(&w), VolumeState::Available);
+        assert_eq!(w.state.data_node(&db()), Some(node_id(1)));
+    }
+}

@@ -64,3 +64,13 @@ fn a_shrink_is_noticed_in_a_backup_that_only_a_listing_found() {
     w.ok(BackupCommand::AddBackups(vec![interrupted]));
     assert!(has_condition(&w, ConditionKind::BackupShrank));
 }
+
+#[test]
+fn a_restore_of_the_smaller_backup_names_the_larger_one() {
+    let w = with_sizes(&[900, 0, 0]);
+    let [larger, latest] = w.state.backups_of(&db()) else {
+        panic!("two backups are kept");
+    };
+    let warning = w.state.shrunk_backup_warning(&latest.key).unwrap();
+    assert!(warning.contains(&format!("--backup {:.12}", larger.key.id)));
+}

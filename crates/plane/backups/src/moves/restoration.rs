@@ -32,14 +32,21 @@ pub(crate) async fn restore(op: &Operation) -> Result<OperationOutcome, Rejectio
             let access = op.open_repository(&key.repository, false).await?;
             let spec =
                 DataTaskSpec::Restore(access, key.id.clone(), op.staged_copy(position).await?);
+            let restored = op.run_task(transfer.target, spec).await;
             outcome
                 .warnings
-                .extend(op.run_task(transfer.target, spec).await?.warnings);
+                .extend(restored.map_err(advise_retry)?.warnings);
         }
     }
     let passed_over = |state: &State| {
         let sources = op.record.kind.sources().iter();
-        Vec::from_iter(sources.filter_map(|it| state.damaged_successor_warning(it)))
+        let warnings = sources.flat_map(|it| {
+            [
+                state.damaged_successor_warning(it),
+                state.shrunk_backup_warning(it),
+            ]
+        });
+        Vec::from_iter(warnings.flatten())
     };
     outcome
         .warnings
@@ -52,6 +59,14 @@ pub(crate) async fn restore(op: &Operation) -> Result<OperationOutcome, Rejectio
             .push(format!("the volumes were backed up {gap} apart"));
     }
     Box::pin(swap(op, &transfer, outcome)).await
+}
+
+/// Damage has this reason, and starts a check of the repository.
+fn advise_retry(mut error: Rejection) -> Rejection {
+    if error.reason == Reason::Invalid {
+        error.message.push_str("; Prism is checking the repository, and a repeat without a backup ID will use the latest backup that is not damaged");
+    }
+    error
 }
 
 pub(crate) async fn import(op: &Operation) -> Result<OperationOutcome, Rejection> {

@@ -14,6 +14,8 @@ use crate::Backups;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+/// An unavailable repository keeps restarted services down for this long.
+const LISTING_WAIT: Duration = Duration::from_secs(20);
 const RECOVERY_RETRY: Duration = Duration::from_secs(60);
 
 pub(crate) async fn watch(service: Arc<Backups>) {
@@ -71,7 +73,17 @@ fn current_outages(state: &State, known: &Outages) -> Outages {
 
 /// Updates one node, or by default all. Returns whether any was out of date.
 pub(crate) async fn update_guards(service: &Backups, only: Option<NodeId>) -> bool {
-    let outdated = service.control.read(State::outdated_data_guards).await;
+    let mut outdated = service.control.read(State::outdated_data_guards).await;
+    let has_restarted = |state: &State| {
+        let mut nodes = outdated.iter().filter_map(|(id, _)| state.node(*id));
+        nodes.any(|it| it.record().offers.awaits_data_guards)
+    };
+    // If the state has gone back in time with the node, only a repository can show it.
+    if !service.first_listing.is_cancelled() && service.control.read(has_restarted).await {
+        let _unavailable = timeout(LISTING_WAIT, service.first_listing.cancelled()).await;
+        service.first_listing.cancel();
+        outdated = service.control.read(State::outdated_data_guards).await;
+    }
     let (is_outdated, mut calls) = (!outdated.is_empty(), Vec::new());
     for (node, guards) in outdated {
         if only.is_none_or(|it| it == node)

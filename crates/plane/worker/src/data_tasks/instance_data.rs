@@ -16,6 +16,7 @@ use crate::instances::{ExecutorInbox, moved};
 use crate::service::data::io_rejection;
 use crate::service::rejection;
 use crate::session::WorkerShared;
+use crate::staging::generations;
 use crate::storage::{self, copies};
 
 fn copy_kind(task: &DataTaskSpec) -> CopyKind {
@@ -206,6 +207,7 @@ pub(super) fn commit(
         .map_err(io_rejection)?;
         let _else_swept = fs::remove_dir_all(staged);
     }
+    generations::set_for_disks(config, vm, commit.backup_generation).map_err(io_rejection)?;
     storage::refresh(shared);
     Ok(())
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use parking_lot::MutexGuard;
 use prism_types::{Bytes, InstanceId};
 
-use super::generations::{self, Generations};
+use super::generations::{self, VolumeGenerations};
 use super::volumes;
 use crate::session::WorkerShared;
 
@@ -13,7 +13,7 @@ use crate::session::WorkerShared;
 pub(crate) struct VolumeInventory {
     /// The size of each volume in the last greeting.
     reported: BTreeMap<String, Bytes>,
-    generations: Generations,
+    generations: VolumeGenerations,
     /// The instances that needed each vanished volume before the leader knew of the loss.
     former_users: BTreeMap<String, BTreeSet<InstanceId>>,
 }
@@ -37,7 +37,7 @@ fn scan(shared: &WorkerShared, reported: &BTreeMap<String, Bytes>) -> BTreeMap<S
 fn scan_with_generations(
     shared: &WorkerShared,
     reported: &BTreeMap<String, Bytes>,
-) -> (BTreeMap<String, Bytes>, Generations) {
+) -> (BTreeMap<String, Bytes>, VolumeGenerations) {
     let (mut found, before) = (scan(shared, reported), lock(shared).generations.clone());
     let generations = generations::scan(&shared.config, found.keys(), &before);
     found.retain(|key, _| !volumes::is_missing(&shared.config, key));
@@ -45,7 +45,7 @@ fn scan_with_generations(
 }
 
 /// The sizes and generations of the volumes, for a greeting.
-pub(crate) fn report(shared: &WorkerShared) -> (BTreeMap<String, Bytes>, Generations) {
+pub(crate) fn report(shared: &WorkerShared) -> (BTreeMap<String, Bytes>, VolumeGenerations) {
     let before = lock(shared).reported.clone();
     let (found, generations) = scan_with_generations(shared, &before);
     let vanished: Vec<_> = before

@@ -78,8 +78,8 @@ pub enum VolumeCommand {
     Restore(operations::RestoreArgs),
     /// Accept a volume's files after they have gone back in time or shrunk
     ///
-    /// A held volume is used again with its older files. After a backup has shrunk, retention may
-    /// delete the larger backup before it.
+    /// A held volume is used again with its older files, and a VM's older disks are backed up again.
+    /// After a backup has shrunk, retention may delete the larger backup before it.
     Accept {
         /// Volume name, or WORKLOAD/REPLICA for a VM's disks
         #[arg(value_parser = volume_or_replica)]

@@ -8,6 +8,12 @@ for boot in 2 3; do wl stop web; wl start web; booted $boot; done
 fails stop prismctl volume restore web/0
 prismctl volume restore web/0 --stop; booted 2
 
+# Disks from before the latest backup are backed up only once they have been accepted.
+generation=$(find s1/data -path "*$(get id).0.*/backup-generation" | head -n 1)
+cp "$generation" earlier; prismctl volume backup web/0; cp earlier "$generation"
+fails 'back in time' prismctl volume backup web/0
+prismctl volume accept web/0; prismctl volume backup web/0
+
 says 'web/0 .*s1' prismctl volume ls; says AVAILABLE prismctl volume get web/0
 fails 'no such disks' prismctl volume get web/1
 fails 'are current' prismctl volume rm web/0 --node s1

@@ -166,7 +166,7 @@ pub(crate) fn mark_disks_final(
         .collect()
 }
 
-fn mark_final(state: &State, subject: &DataSubject) -> Vec<Change> {
+pub(super) fn mark_final(state: &State, subject: &DataSubject) -> Vec<Change> {
     let (mut out, mut repositories) = (Vec::<Change>::new(), BTreeSet::new());
     for backup in state.backups_of(subject).iter().rev() {
         if state.owns_backup(backup) && repositories.insert(&backup.key.repository) {

@@ -43,6 +43,19 @@ pub(super) fn accept(d: &mut ChangeBuilder<'_>, subject: &DataSubject) -> Result
             return Ok(());
         }
     }
+    // Only a refused backup shows that a VM's disks went back. Retention keeps the final backup.
+    if matches!(subject, DataSubject::Replica { .. })
+        && state.backup_error(subject).is_some()
+        && state.disk_backup_generation(subject) > 0
+    {
+        d.changes.extend(super::catalog::mark_final(state, subject));
+        let message = format!(
+            "{subject} was accepted with its older disks {}",
+            d.by_caller()
+        );
+        event(d, "volume.accepted", subject.namespace(), message);
+        return Ok(());
+    }
     let kept = state.backups_of(subject).iter();
     let kept = Vec::from_iter(kept.filter(|it| it.is_before_shrink));
     if kept.is_empty() {

@@ -2,7 +2,7 @@
 
 use prism_types::{Condition, ConditionKey, ConditionKind, NodeState};
 
-use crate::{State, VolumeRecord, VolumeState};
+use crate::{DataSubject, State, VolumeRecord, VolumeState};
 
 impl State {
     /// The volumes that are lost or on an offline node. A job or sandbox reports its own volumes.
@@ -18,6 +18,13 @@ impl State {
             ..ConditionKind::VolumeUnavailable.of(volume.name())
         };
         if volume.state == VolumeState::Lost {
+            let subject = DataSubject::Volume(volume.key.clone());
+            if self
+                .operations_on(&subject)
+                .any(|it| !it.kind.sources().is_empty())
+            {
+                return Some(key().warning("it is lost, and is being restored from a backup"));
+            }
             return Some(key().critical(self.lost_volume_message(&volume.key)?));
         }
         let node = self.node(volume.node)?.record();

@@ -53,18 +53,25 @@ fn managed_volume(job: &Job, matches_key: impl Fn(&str) -> bool) -> Option<&pris
 
 /// Cancels the jobs that need a volume on a removed node.
 pub(crate) fn cancel_for_lost_volumes(d: &mut ChangeBuilder<'_>, node: &crate::NodeRecord) {
+    let state = d.state;
+    let is_lost = |key: &str| state.volume(key).is_some_and(|it| it.node == node.id);
+    let fate = format!("was lost when node {} was removed", node.name);
+    cancel_users_of(d, is_lost, &fate);
+}
+
+/// Cancels the active jobs that mount a matching volume. `fate` says what happened to that volume.
+pub(crate) fn cancel_users_of(
+    d: &mut ChangeBuilder<'_>,
+    matches_key: impl Fn(&str) -> bool,
+    fate: &str,
+) {
     for job in d
         .state
         .jobs()
         .filter(|job| !job.record.state.is_final() && job.record.cancel.is_none())
     {
-        if let Some(name) = managed_volume(job, |key| {
-            d.state.volume(key).is_some_and(|it| it.node == node.id)
-        }) {
-            let why = format!(
-                "its volume {name} was lost when node {} was removed",
-                node.name
-            );
+        if let Some(name) = managed_volume(job, &matches_key) {
+            let why = format!("its volume {name} {fate}");
             settle::cancel(d, job.id(), Reason::Cancelled, why);
         }
     }

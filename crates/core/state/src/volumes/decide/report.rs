@@ -9,7 +9,10 @@ use prism_types::{Id, InstanceId, JobId, NodeId, NodeNo};
 use super::rollback::hold_if_older;
 use super::{delete_record, emit, image_volume_users, mark_lost, set_state, store};
 use crate::decide::draft::ChangeBuilder;
-use crate::{Change, ClusterChange, NodeRecord, Registration, State, VolumeRecord, VolumeState};
+use crate::transfers::forgotten;
+use crate::{
+    Change, ClusterChange, DataSubject, NodeRecord, Registration, State, VolumeRecord, VolumeState,
+};
 
 /// Updates the volume records, and leaves only usable volumes in `node.offers.managed_volumes`.
 pub(crate) fn node_registered(d: &mut ChangeBuilder<'_>, node: &mut NodeRecord) {
@@ -24,10 +27,16 @@ pub(crate) fn node_registered(d: &mut ChangeBuilder<'_>, node: &mut NodeRecord) 
             _ => None,
         });
         record_missing(d, node);
+        let mut moved_here = Vec::new();
         for (key, size) in std::mem::take(&mut node.offers.managed_volumes) {
             let mut new = VolumeRecord::new(&key, node, size, d.now);
             let old = state.volume_on(&key, node.id);
             match old.filter(|old| old.is_present()) {
+                _ if state.is_from_forgotten_transfer(&new) => {
+                    let description = "is newer than the cluster's records, and is used again";
+                    emit(d, &new, "volume.recovered", description);
+                    moved_here.push(DataSubject::Volume(key.clone()));
+                }
                 Some(old) => record_known_copy(d, &mut new, old),
                 None => former_ids.extend(record_new_copy(d, &mut new, removed_node)),
             }
@@ -39,6 +48,9 @@ pub(crate) fn node_registered(d: &mut ChangeBuilder<'_>, node: &mut NodeRecord) 
             if old != Some(&new) {
                 store(d, new);
             }
+        }
+        if !moved_here.is_empty() {
+            forgotten::complete(d, &moved_here, node.id);
         }
     }
     crate::workloads::decide::lost_slots::node_registered(d, node, &former_ids);

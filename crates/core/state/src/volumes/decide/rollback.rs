@@ -3,11 +3,12 @@
 
 use std::collections::BTreeMap;
 
-use prism_types::{InstanceRole, NodeId, Reason};
+use prism_types::{DesiredState, NodeId, Reason};
 
 use super::{emit, store};
 use crate::decide::draft::ChangeBuilder;
 use crate::instances::decide::instance;
+use crate::jobs::decide::job;
 use crate::{
     BackupRecord, Change, DataFormat, DataSubject, InstanceRecord, Node, NodeRecord, State,
     VolumeChange, VolumeRecord, VolumeState,
@@ -37,29 +38,39 @@ pub(super) fn hold_if_older(
     true
 }
 
-/// Deletes the replicas whose volumes this registration holds. Their controllers would do so too,
-/// but only after the handshake had let them start.
+/// Stops all work on the volumes that this decision holds. The controllers of replicas would do so
+/// too, but only after a node's handshake had let them start.
 pub(crate) fn stop_users(d: &mut ChangeBuilder<'_>, node: &Node) {
-    let held = d.changes.iter().filter_map(|change| match change {
-        Change::Volume(VolumeChange::Put(it)) if it.is_rolled_back() => {
-            Some(DataSubject::Volume(it.key.clone()))
-        }
+    let keys = Vec::from_iter(d.changes.iter().filter_map(|change| match change {
+        Change::Volume(VolumeChange::Put(it)) if it.is_rolled_back() => Some(it.key.clone()),
         _ => None,
-    });
-    let (state, held) = (d.state, Vec::from_iter(held));
-    for user in state.instances_on(node).filter(|it| {
-        !held.is_empty()
-            && it.is_workload()
-            && it.role != InstanceRole::Prefetch
-            && !it.is_deleted()
-            && state.uses_any(it, &held)
-    }) {
+    }));
+    if keys.is_empty() {
+        return;
+    }
+    job::cancel_users_of(
+        d,
+        |key| keys.iter().any(|it| it == key),
+        "went back in time",
+    );
+    let (state, held) = (
+        d.state,
+        Vec::from_iter(keys.into_iter().map(DataSubject::Volume)),
+    );
+    for user in state
+        .instances_on(node)
+        .filter(|it| state.uses_any(it, &held))
+    {
         let user = InstanceRecord {
             disconnected: false,
             ..user.clone()
         };
-        let why = "its volume went back in time";
-        instance::delete(d, &user, Some(Reason::Cancelled), why);
+        let (reason, why) = (Some(Reason::Cancelled), "its volume went back in time");
+        if user.is_workload() && !user.is_deleted() {
+            instance::delete(d, &user, reason, why);
+        } else if user.desired == DesiredState::Running && !user.state.is_final() {
+            instance::stop(d, &user, reason, why);
+        }
     }
 }
 
@@ -119,6 +130,9 @@ pub(super) fn hold_behind_records(d: &mut ChangeBuilder<'_>, node: NodeId) {
         });
     }
     store_with_offers(d, held);
+    if let Some(node) = state.node(node) {
+        stop_users(d, node);
+    }
 }
 
 /// Puts held copies back into use with the files that they have.

@@ -26,6 +26,7 @@ pub(super) fn backup_view(state: &State, record: &BackupRecord) -> BackupView {
         verified: record.integrity.verified,
         damaged: Some(record.integrity.is_damaged),
         before_shrink: Some(record.is_before_shrink),
+        other_cluster: Some(!state.owns_backup(record)),
     }
 }
 

@@ -55,6 +55,7 @@ pub(super) fn backup_table(items: Vec<BackupView>) -> Table {
             (it.damaged == Some(true), "damaged"),
             (it.earlier_volume, "earlier volume"),
             (it.before_shrink == Some(true), "kept: the next one shrank"),
+            (it.other_cluster == Some(true), "from another cluster"),
         ];
         let note = notes.into_iter().find(|it| it.0).map_or("", |it| it.1);
         table.row([

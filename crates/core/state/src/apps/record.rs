@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use prism_spec::{APP_ORIGIN_LABEL, AppRelease, AppSettings, GitSource, WorkloadSpec};
-use prism_types::{Name, Reason, Rejection, TimeMs, WorkloadId};
+use prism_types::{Name, Reason, Rejection, TimeMs, WorkloadId, is_default};
 use serde::{Deserialize, Serialize};
 
 use crate::{State, WorkloadRecord};
@@ -20,6 +20,9 @@ pub struct AppRecord {
     pub settings: AppSettings,
     /// The settings in `prism.yaml` when the source was last deployed.
     pub file: Option<AppSettings>,
+    /// The values that commands have set, including those that the file overrides.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub manual: AppSettings,
     /// Identifies the source, so that another directory of the same name does not replace the app.
     pub origin: String,
     /// The repository, unless the source is a directory.
@@ -36,6 +39,12 @@ pub struct AppRecord {
     /// The revision of the main workload whose completed rollout removes `retired`.
     #[serde(default)]
     pub retired_until: Option<u64>,
+    /// The image that each added server last had, including removed servers.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub server_images: BTreeMap<String, String>,
+    /// The keys of the volumes of added servers, including removed servers.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub server_volumes: BTreeSet<String>,
     /// Raised by each change. It is 0 until the record is stored.
     pub version: u64,
     /// The name of the token or certificate that made the last change.
@@ -54,6 +63,7 @@ impl AppRecord {
             namespace,
             settings: AppSettings::default(),
             file: None,
+            manual: AppSettings::default(),
             origin: String::new(),
             git: None,
             private: true,
@@ -61,6 +71,8 @@ impl AppRecord {
             workloads: BTreeMap::new(),
             retired: BTreeSet::new(),
             retired_until: None,
+            server_images: BTreeMap::new(),
+            server_volumes: BTreeSet::new(),
             version: 0,
             author: None,
             last_error: None,

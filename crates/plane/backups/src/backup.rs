@@ -124,7 +124,8 @@ async fn describe(
     node: NodeId,
     sources: Vec<DataSource>,
 ) -> Result<Vec<BackupSource>, Rejection> {
-    Box::pin(generations::list_once(&op.service, part)).await?;
+    let list = || generations::list_once(&op.service, part);
+    Box::pin(op.wait_out_outage(&part.0, list)).await?;
     let mut described = Vec::new();
     for source in sources {
         let generation = generations::advance(op, node, &source).await?;

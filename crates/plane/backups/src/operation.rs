@@ -56,14 +56,20 @@ impl Operation {
         create: bool,
     ) -> Result<RepositoryAccess, Rejection> {
         self.set_phase("opening the repository");
+        let open = || self.service.access(name, self.record.namespace(), create);
+        self.wait_out_outage(name, open).await
+    }
+
+    /// Repeats a step while the bucket of the repository `name` is unavailable.
+    pub async fn wait_out_outage<T, F: Future<Output = Result<T, Rejection>>>(
+        &self,
+        name: &Name,
+        step: impl Fn() -> F,
+    ) -> Result<T, Rejection> {
         let session = self.service.session(name).await?;
         let (started, mut retries) = (Instant::now(), 0);
         loop {
-            match self
-                .service
-                .access(name, self.record.namespace(), create)
-                .await
-            {
+            match step().await {
                 Err(error)
                     if is_bucket_outage(&session.record.location, &error)
                         && started.elapsed() < BUCKET_OUTAGE_LIMIT =>

@@ -39,6 +39,9 @@ class Handler(BaseHTTPRequestHandler):
         if not query.get("X-Amz-Credential", "").startswith(key + "/") or query.get("X-Amz-Security-Token") != "t":
             return 403, b""
         if "list-type" in query:
+            part, is_snapshots, _ = query["prefix"].partition("/snapshots")
+            if is_snapshots and Path("listing-outage").exists() and (ROOT / part / "config").exists():
+                return 503, b""
             return 200, listing(query)
         file = Path(path.lstrip("/"))
         if self.command == "PUT":

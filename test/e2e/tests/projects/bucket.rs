@@ -99,3 +99,14 @@ rm ~/failed-uploads; touch ~/outage; fails 'stopped for the move' prismctl volum
 soon has_failed 1; prismctl volume move notes --to far; wait $backup"#
     ));
 }
+
+#[test]
+#[long]
+fn a_backup_outlasts_an_outage_during_the_leaders_first_listing() {
+    bash(&format!(
+        "{REPOSITORY}{}",
+        r#"is_waiting() { prismctl volume operations > operations; grep -q 'waiting for the bucket' operations; }
+touch ~/listing-outage; prismctl volume backup notes & backup=$!
+soon is_waiting; rm ~/listing-outage; wait $backup"#
+    ));
+}

@@ -20,6 +20,18 @@ fn json_is_masked_by_its_decoded_strings() {
 }
 
 #[test]
+fn a_number_that_is_a_secret_is_masked_and_restored() {
+    let mask = SecretMask::new(vec![b"482913".to_vec()]);
+    let text = r#"{"pin":482913,"others":[true,1482913,-482913,482913.5],"text":"pin 482913"}"#;
+    let (masked, parts) = mask.json(&text.parse().unwrap()).unwrap();
+    assert_eq!(
+        masked.as_str(),
+        r#"{"pin":"******","others":[true,1482913,-482913,482913.5],"text":"pin ******"}"#
+    );
+    assert_eq!(parts.restore(masked.as_str()).unwrap().as_str(), text);
+}
+
+#[test]
 fn a_lone_surrogate_does_not_prevent_masking() {
     let mut json: Json = r#""\udc80 top/key""#.parse().unwrap();
     mask().json_in_place(&mut json);

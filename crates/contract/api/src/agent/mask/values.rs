@@ -1,6 +1,7 @@
 //! Masks a JSON value, and keeps what is needed to undo that.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -33,7 +34,7 @@ impl MaskedParts {
         Json::new(String::from_utf8(text).ok()?).ok()
     }
 
-    /// Notes that the string literal at `start` replaced `original`.
+    /// Notes that the literal at `start` replaced `original`.
     fn add(&mut self, start: usize, masked: &str, original: &str) {
         if masked.len() != original.len() {
             return self
@@ -54,25 +55,30 @@ impl MaskedParts {
 }
 
 impl SecretMask {
-    /// Masks strings and keys after decoding their escapes. Returns `None` if there is no secret.
+    /// Masks strings and keys after decoding their escapes, and replaces a number that is a secret with a string.
+    /// Returns `None` if there is no secret.
     pub fn json(&self, json: &Json) -> Option<(Json, MaskedParts)> {
         let text = Some(json.as_str()).filter(|_| !self.is_empty())?;
         let (mut masked, mut parts) = (String::new(), MaskedParts::default());
+        let has_numbers = self.0.iter().any(|it| it.needle().iter().all(is_in_number));
         let (mut next, mut copied) = (0, 0);
-        while let Some(offset) = memchr::memchr(b'"', &text.as_bytes()[next..]) {
-            let start = next + offset;
-            next = closing_quote(text, start) + 1;
-            let original = &text[start..next];
-            if let Some(literal) = self.string_literal(original, &mut parts.secrets) {
+        while let Some(Range { start, end }) = next_literal(text, next, has_numbers) {
+            next = end;
+            let original = &text[start..end];
+            let literal = match original.starts_with('"') {
+                true => self.string_literal(original, &mut parts.secrets),
+                false => self.number_literal(original, &mut parts.secrets),
+            };
+            if let Some(literal) = literal {
                 masked.push_str(&text[copied..start]);
                 parts.add(masked.len(), literal.as_str(), original);
                 masked.push_str(literal.as_str());
-                copied = next;
+                copied = end;
             }
         }
         (copied > 0).then(|| {
             let masked = Json::new(masked + &text[copied..]);
-            (masked.expect("only strings were replaced"), parts)
+            (masked.expect("only literals were replaced"), parts)
         })
     }
 
@@ -91,4 +97,37 @@ impl SecretMask {
         let changed = self.bytes(&mut decoded, usize::MAX);
         changed.then(|| Json::of(&String::from_utf8_lossy(&decoded)))
     }
+
+    /// Only a whole number counts, because a timestamp may contain a short secret's digits by chance.
+    fn number_literal(&self, literal: &str, found: &mut BTreeSet<Vec<u8>>) -> Option<Json> {
+        let secret = self.0.iter().find(|it| it.needle() == literal.as_bytes())?;
+        found.insert(secret.needle().to_vec());
+        Some(Json::of(&"*".repeat(literal.len())))
+    }
+}
+
+fn is_in_number(byte: &u8) -> bool {
+    matches!(byte, b'0'..=b'9' | b'-' | b'+' | b'.' | b'e' | b'E')
+}
+
+/// Finds the first string at or after `from`, or with `numbers` the first string or number.
+fn next_literal(text: &str, from: usize, numbers: bool) -> Option<Range<usize>> {
+    let bytes = text.as_bytes();
+    let starts_literal = |byte: &u8| matches!(byte, b'"' | b'-' | b'0'..=b'9');
+    let offset = match numbers {
+        true => bytes[from..].iter().position(starts_literal),
+        false => memchr::memchr(b'"', &bytes[from..]),
+    };
+    let start = from + offset?;
+    let end = match bytes[start] {
+        b'"' => closing_quote(text, start) + 1,
+        _ => {
+            start
+                + bytes[start..]
+                    .iter()
+                    .take_while(|it| is_in_number(it))
+                    .count()
+        }
+    };
+    Some(start..end)
 }

@@ -40,7 +40,7 @@ _POLL_SECONDS_MIN = 0.2
 class Transport(Protocol):
     address: str
 
-    async def post(self, path: str, body: bytes) -> tuple[int, bytes]: ...
+    async def post(self, path: str, body: bytes) -> tuple[int, bytes | bytearray]: ...
 
 
 class Session:
@@ -191,9 +191,11 @@ class Session:
                     print(f"prism: still trying to reach {self._transport.address}: {error}", file=sys.stderr)
             else:
                 if status == 200:
-                    reply: Json = json.loads(content.decode())
+                    text = content.decode()
+                    del content  # The parser can then reuse its memory.
+                    reply: Json = json.loads(text)
                     return reply
-                _raise_unless_transient(status, content)
+                _raise_unless_transient(status, bytes(content))
             await pause(0.01 * 2 ** min(failures, 6))
             failures += 1
 

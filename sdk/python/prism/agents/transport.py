@@ -13,6 +13,7 @@ from .._dual import BLOCKING
 
 _IDLE_MAX = 64
 _READ_BYTES = 1 << 16
+_CLOSED = "the connection was closed"
 
 
 class SocketTransport:
@@ -28,7 +29,7 @@ class SocketTransport:
         while self._idle:
             self._idle.pop().close()
 
-    async def post(self, path: str, body: bytes) -> tuple[int, bytes]:
+    async def post(self, path: str, body: bytes) -> tuple[int, bytes | bytearray]:
         """Return the response's status and body. An `OSError` means that a resend may succeed."""
         head = f"POST {path} HTTP/1.1\r\nHost: prism\r\nContent-Length: {len(body)}\r\n\r\n"
         try:
@@ -55,7 +56,7 @@ class SocketTransport:
         return response
 
 
-async def _exchange(connection: socket.socket, request: bytes) -> tuple[int, bytes]:
+async def _exchange(connection: socket.socket, request: bytes) -> tuple[int, bytes | bytearray]:
     loop = None
     if BLOCKING.get():
         connection.sendall(request)
@@ -64,14 +65,22 @@ async def _exchange(connection: socket.socket, request: bytes) -> tuple[int, byt
 
         loop = asyncio.get_running_loop()
         await loop.sock_sendall(connection, request)
-    data, start, end = bytearray(), 0, 0
-    while not start or len(data) < end:
+    data, blank = b"", -1
+    while blank < 0:
         chunk = await loop.sock_recv(connection, _READ_BYTES) if loop else connection.recv(_READ_BYTES)
         if not chunk:
-            raise ConnectionResetError("the connection was closed")
+            raise ConnectionResetError(_CLOSED)
         data += chunk
-        if not start and (blank := data.find(b"\r\n\r\n")) >= 0:
-            start = blank + 4
-            length = data[:start].lower().partition(b"\r\ncontent-length:")[2]
-            end = start + int(length.partition(b"\r\n")[0])
-    return int(data[9:12]), bytes(data[start:])
+        blank = data.find(b"\r\n\r\n")
+    length = int(data[: blank + 2].lower().partition(b"\r\ncontent-length:")[2].partition(b"\r\n")[0])
+    if (count := len(data) - blank - 4) >= length:
+        return int(data[9:12]), data[blank + 4 :]
+    # Each copy of an actor's large state would add page faults to its wake.
+    body = bytearray(length)
+    body[:count] = data[blank + 4 :]
+    while count < length:
+        rest = memoryview(body)[count:]
+        if not (read := await loop.sock_recv_into(connection, rest) if loop else connection.recv_into(rest)):
+            raise ConnectionResetError(_CLOSED)
+        count += read
+    return int(data[9:12]), body

@@ -29,7 +29,7 @@ def is_library(file: str) -> bool:
 
 
 @functools.lru_cache(1024)
-def _holds_data(kind: Any) -> bool:
+def holds_data(kind: Any) -> bool:
     """Tell records and the program's own classes from the objects of libraries, such as clients."""
     if kind is SimpleNamespace or hasattr(kind, "__dataclass_fields__") or hasattr(kind, "model_dump"):
         return True
@@ -45,10 +45,17 @@ def entries_of(value: Any) -> dict[Any, Any] | list[Any]:
         return list(value)
     if isinstance(value, set):
         return dict.fromkeys(value)
-    if not _holds_data(value.__class__):
+    if not holds_data(value.__class__):
         return {}
     names = [*getattr(value, "__dict__", ()), *getattr(value, "__dataclass_fields__", ())]
-    return {name: getattr(value, name, None) for name in names if not name.startswith("_")}
+    fields = {name: getattr(value, name, None) for name in names if not name.startswith("_")}
+    extra = _extra_fields(value)
+    return {**fields, **{key: it for key, it in extra.items() if key[:1] != "_"}} if extra else fields
+
+
+def _extra_fields(value: Any) -> dict[str, Any] | None:
+    """Return the undeclared fields of a Pydantic model that allows them."""
+    return value.__pydantic_extra__ if hasattr(type(value), "__pydantic_extra__") else None
 
 
 def children(value: Any) -> list[tuple[Any, Any]]:
@@ -63,7 +70,7 @@ def is_mutable(value: Any) -> bool:
     """Return whether a value has entries that `assign` can change."""
     if type(value) in SCALARS or isinstance(value, tuple):
         return False
-    return isinstance(value, (dict, list, set, deque)) or _holds_data(value.__class__)
+    return isinstance(value, (dict, list, set, deque)) or holds_data(value.__class__)
 
 
 def is_small(value: Any) -> bool:
@@ -178,7 +185,7 @@ def lookup(target: Any, path: Path) -> Any:
             target = None if key in target else ABSENT
         elif isinstance(target, (list, tuple, deque)):
             target = target[key] if key < len(target) else ABSENT
-        elif _holds_data(target.__class__) and not key.startswith("_"):
+        elif holds_data(target.__class__) and not key.startswith("_"):
             target = dict(entries_of(target)).get(key, ABSENT)
         else:
             raise LookupError(f"there is no entry {key!r}")
@@ -188,6 +195,11 @@ def lookup(target: Any, path: Path) -> Any:
 def assign(target: Any, path: Path, value: Any = ABSENT, *, exact: bool = False) -> None:
     """Set or remove an entry. An equal entry keeps its identity, unless `exact` is set."""
     target, key = lookup(target, path[:-1]), path[-1]
+    if (extra := _extra_fields(target)) is not None and key not in {
+        **type(target).model_fields,
+        **vars(target),
+    }:
+        target = extra
     if isinstance(target, set):
         (target.discard if value is ABSENT else target.add)(key)
     elif isinstance(target, (list, deque)):

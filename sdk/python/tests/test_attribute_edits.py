@@ -72,10 +72,6 @@ class Board(prism.Actor):
     def chat(self, how: str) -> list[int]:
         self.tasks = self._alias = [{"n": n} for n in range(250 if how == "alias" else 2)]
         mine = self.tasks[1]
-        if how == "stash":
-            with prism.fiber("f", 0) as fiber:
-                self.edit("insert")
-                fiber.stash(1)
         self.edit(how)
         mine["n"] = 9
         prism.sleep(1)
@@ -98,10 +94,6 @@ class ReferencesTest(unittest.TestCase):
         for how in "alias", "vars":
             with self.subTest(how), self.assertRaisesRegex(prism.StepFailed, "cannot save Board"):
                 self.replayed(how)
-
-    def test_a_stash_that_would_drop_a_change_is_refused(self):
-        with self.assertRaisesRegex(prism.StepFailed, "a stash would drop"):
-            self.replayed("stash")
 
 
 class AttributeEditsTest(unittest.TestCase):
@@ -216,6 +208,16 @@ class Queue(prism.Actor):
         await self.change(lambda: self.done.append(job), job)
         job.n = -2
 
+    async def store_a_variable(self, mine):
+        jobs = [Job(-1, [])]
+
+        @prism.step
+        async def store() -> None:
+            self.done.append(jobs[0])
+
+        await store()
+        jobs[0].n = -2
+
     async def edit_an_argument(self, mine):
         await self.change(lambda: mine.tags.append("step"), mine)
 
@@ -254,6 +256,10 @@ class Queue(prism.Actor):
         with suppress(prism.StepFailed):
             await self.change(fail, mine)
 
+    async def put_a_client_in_an_argument(self, mine):
+        await self.change(lambda: mine.tags.append(asyncio.Lock()), mine)
+        mine.tags = [type(tag).__name__ for tag in mine.tags]
+
     async def store_a_client(self, mine):
         await self.change(lambda: setattr(self, "client", asyncio.Lock()))
         self.__dict__.pop("client", None)
@@ -290,7 +296,7 @@ class CrashTest(unittest.TestCase):
         self.assert_unaffected("move_a_key")
 
     def test_a_shared_object_stays_shared(self):
-        self.assert_unaffected("share", "edit_a_shared_item", "store_an_argument")
+        self.assert_unaffected("share", "edit_a_shared_item", "store_an_argument", "store_a_variable")
 
     def test_arguments_and_the_turn_may_use_references(self):
         self.assert_unaffected("edit_an_argument", "edit_between_steps")
@@ -309,7 +315,9 @@ class CrashTest(unittest.TestCase):
         self.assert_replay_fails("edit_an_alias", "reorder_an_alias")
 
     def test_an_unrecorded_change_to_an_argument_fails_only_the_replay(self):
-        self.assert_replay_fails("edit_arguments_in_parallel", "edit_an_argument_and_fail")
+        self.assert_replay_fails(
+            "edit_arguments_in_parallel", "edit_an_argument_and_fail", "put_a_client_in_an_argument"
+        )
 
     def test_a_method_may_hold_a_value_that_cannot_be_recorded(self):
         for scenario in "store_a_client", "store_too_much":

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import nullcontext
 from dataclasses import dataclass
 from typing import Any
 
@@ -136,7 +137,8 @@ class Invocation:
             if edits := self.scope.session.attribute_edits:
                 await edits.restore_skipped(run.session, run.position)
             try:
-                await self._execute(run)
+                with edits.watching_graph(self.scope) if edits else nullcontext():
+                    await self._execute(run)
             except GraphBubbleUp:
                 raise
             except Exception as error:

@@ -71,6 +71,8 @@ class AddedStep:
         self.notes: Json = {}
         # Whether the provider calls tools with effects, so that a failed request counts as a failed tool.
         self.has_hosted_tools = False
+        # The program's function, if the call is a tool's.
+        self.code: object = None
         self.retries: Callable[[Exception], bool] = lambda _: True
         # Whether an error is left to the node's retry policy, instead of being replayed.
         self.defers: Callable[[Exception], bool] = lambda _: False
@@ -115,7 +117,7 @@ class AddedStep:
             return {_OUTCOME: "returned", **dump_result(serde, live[0]), "notes": self.notes}
 
         try:
-            record = await run_step(scope, request, as_callers(attempt), self.retries)
+            record = await run_step(scope, request, as_callers(attempt), self.retries, code=self.code)
         except StepCancelled:
             raise
         except StepFailed as failed:

@@ -72,6 +72,7 @@ async def _call(
         # The operator's decision on the enclosing tool also covers this call.
         policy.update(on_crash="retry", max_attempts=_OPERATOR_RETRIES_MAX)
     step = AddedStep(scope, "tool", "tool", fingerprint([tool.name, call_id, arguments]), policy)
+    step.code = getattr(tool, "func", None) or getattr(tool, "coroutine", None)
     step.retries = lambda error: retries and not isinstance(error, ValidationError)
     is_older = began_in_older_sdk(scope.graph_run.database)
     # Inside a new step, the steps that the tool has already recorded would get other names and run again.

@@ -25,6 +25,7 @@ async def run_model_step(
     function: Callable[[], Awaitable[Any]],
     retries: Callable[[Exception], bool] = lambda _: True,
     arguments: Json | None = None,
+    code: object = None,
 ) -> Any:
     """Like `run_step`. `retries` can rule out errors that are not a provider's refusal.
 
@@ -49,7 +50,7 @@ async def run_model_step(
             raise
 
     try:
-        return await run_step(scope, request, attempt, can_retry, None, arguments, shared=True)
+        return await run_step(scope, request, attempt, can_retry, None, arguments, shared=True, code=code)
     except StepFailed as failed:
         stored = details.read() if type(failed) is StepFailed else None
         if error := stored and _load(stored, failed):

@@ -128,7 +128,8 @@ class ToolCall:
 
         try:
             arguments = {"context": context.context}
-            return await run_model_step(scope, self._request(scope), attempt, may_repeat, arguments)
+            code = getattr(self._tool.on_invoke_tool, "_invoke_tool_impl", self._tool.on_invoke_tool)
+            return await run_model_step(scope, self._request(scope), attempt, may_repeat, arguments, code)
         except StepTimeout:
             return f"The tool {self._tool.name} timed out. It may or may not have had its effect."
         except StepFailed as error:

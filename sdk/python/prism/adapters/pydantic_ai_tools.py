@@ -45,7 +45,8 @@ async def run_tool_step(
             ctx.usage = total
 
     try:
-        recorded = await run_step(scope, request, attempt, retries, None, {"deps": ctx.deps}, shared=True)
+        deps, code = {"deps": ctx.deps}, _function_of(ctx)
+        recorded = await run_step(scope, request, attempt, retries, None, deps, shared=True, code=code)
     except StepFailed as failed:
         if type(failed) is StepFailed:  # A timeout or a cancellation leaves no details.
             _add_usage(total, details.read() or {})
@@ -53,6 +54,16 @@ async def run_tool_step(
     outcome = _as_outcome(recorded)
     _add_usage(total, outcome)
     return outcome
+
+
+def _function_of(ctx: Any) -> object:
+    """Return the program's function for the current call. Other tools, such as a server's, have none."""
+    with suppress(AttributeError, KeyError, TypeError):
+        tool = ctx.tool_manager.tools[ctx.tool_name]
+        while hasattr(tool, "source_tool"):
+            tool = tool.source_tool
+        return tool.call_func.__self__.function
+    return None
 
 
 def _as_outcome(recorded: Any) -> Json:

@@ -27,6 +27,7 @@ from ..errors import (
 from .attribute_records import SKIPPED, split_record
 from .attribute_steps import record_cancelled, record_failed
 from .carried_calls import CALL_MEMO
+from .closures import variables_of
 from .mutations import Mutations
 from .policy import Duration, prepare, seconds, span
 from .scope import Scope
@@ -104,10 +105,12 @@ async def run_step(
     arguments: Json | None = None,
     *,
     shared: bool = False,
+    code: object = None,
 ) -> Any:
     """Return the step's recorded result as a JSON value, calling `function` if there is none.
 
-    With `shared`, parallel steps are expected to change the same `arguments`.
+    With `shared`, parallel steps are expected to change the same `arguments`. `code` is the program's
+    function that `function` calls.
     """
     if request.get("writes"):
         scope.check_can_save(f"step {request['name']}")
@@ -118,7 +121,9 @@ async def run_step(
     call = Call("step", [request["name"]], local.run, suspends="backoff" in request, local=local)
     call.passive = not local.writes and "timeout" not in request
     if edits := scope.session.attribute_edits:
-        edits.arguments[request["name"]] = local.mutations.arguments
+        local.mutations.variables = variables_of(code, edits.actor)
+        local.mutations.is_skippable = bool(scope.memo and not scope.attempt)
+        edits.awaited[request["name"]] = local.mutations
     try:
         step = {**await perform(scope, call), "name": request["name"]}
         result = local.mutations.restore(result_of(step))
@@ -137,7 +142,7 @@ async def run_step(
         raise
     finally:
         if edits:
-            edits.arguments.pop(request["name"], None)
+            edits.awaited.pop(request["name"], None)
     local.mutations.close()
     return result
 

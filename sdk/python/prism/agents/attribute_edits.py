@@ -6,20 +6,24 @@ As in `SharedMutations`, each result carries all edits that are not yet known to
 from __future__ import annotations
 
 import os
-import sys
 import threading
-from collections.abc import Iterator, Set
+from collections.abc import Callable, Iterator, Set
 from contextlib import contextmanager
 from typing import Any
 
 from .._json import dumps
 from ..errors import ApiError, UsageError
+from .attribute_fibers import FiberEdits
+from .attribute_graphs import NodeChanges
+from .attribute_log import EditLog
 from .attribute_records import UNRECORDABLE, Edit, attribute_of, lost_edit, split_record, with_record
 from .attribute_replay import AttributeReplay
-from .attribute_watcher import AttributeWatcher, Author
+from .attribute_watcher import AttributeWatcher
 from .attributes import Attributes
+from .branches import pool_branch
+from .history import ancestors
 from .mutations import Mutations
-from .scope import known_scope
+from .scope import Scope, known_scope, resolved
 from .session import VALUE_BYTES_MAX, Json, Session
 
 # Stashes hold this key, with the IDs of the changes that a rollback took from carried-over tool calls.
@@ -50,13 +54,19 @@ class AttributeEdits:
         self._undone, self._carried = dict.fromkeys(undone), dict[str, None]()
         # A replay skips a finished graph, so any later record may hold the changes of its tool calls.
         self.has_graph = False
-        # For each step whose result carries changes, one of their attributes.
-        self._carriers: dict[str, str] = {}
+        # The steps whose results carry changes, in order.
+        self._carriers: dict[str, None] = {}
+        self._attributes = attributes
+        self._fibers: dict[str, FiberEdits] = {}
+        # The stash number that each fiber has continued from, and the fibers that last used each attribute.
+        self._resumed: dict[str, int] = {}
+        self._users: dict[str, dict[str, int]] = {}
+        self._graphs: list[NodeChanges] = []
 
     @property
-    def arguments(self) -> dict[str, Json]:
-        """The arguments of each step that the program waits for. An edit may put one in an attribute."""
-        return self._replay.arguments
+    def awaited(self) -> dict[str, Mutations]:
+        """The steps that the program waits for. An edit may refer to their arguments and variables."""
+        return self._replay.awaited
 
     @contextmanager
     def watching(self, step: Mutations) -> Iterator[None]:
@@ -69,10 +79,87 @@ class AttributeEdits:
             with self._lock:
                 self._watcher.end(step)
 
-    def access(self, name: str, author: Author) -> None:
-        """Note that code is about to read or assign an attribute."""
+    def access(self, name: str, scope: Scope) -> None:
+        """Note that code in a scope is about to read or assign an attribute."""
+        if self._graphs:
+            scope = resolved(scope)
         with self._lock:
-            self._watcher.access(name, author)
+            fibers = self._stashes_around(scope.path)
+            is_handover = fibers != self._users.get(name, {})
+            self._watcher.access(name, "step" if scope.attempt else "turn", is_handover=is_handover)
+            self._users[name] = fibers
+            self._tell_blocks(name, scope.path, scope.memo.path if scope.memo and not scope.attempt else None)
+
+    def _tell_blocks(self, name: str, path: str, task: str | None = None) -> None:
+        for graph in self._graphs:
+            graph.access(name, task)
+        for fiber, edits in list(self._fibers.items()):
+            is_inside = f"{path}/".startswith(f"{fiber}/")
+            # In a method, a pool's thread does not inherit the fiber that submitted its function.
+            edits.log.access(
+                name, "step" if is_inside else "unknown" if not path and pool_branch() else "turn"
+            )
+
+    def _stashes_around(self, path: str) -> dict[str, int]:
+        """Return the stash number of each watched fiber that contains a scope or step."""
+        paths = (path, *ancestors(path)) if self._fibers else ()
+        return {it: self._fibers[it].scope.stash for it in paths if it in self._fibers}
+
+    @contextmanager
+    def watching_graph(self, scope: Scope) -> Iterator[None]:
+        """Refuse the changes of the nodes that run during the block."""
+        with self._lock:
+            graph = Mutations(scope.session, scope.path, {})
+            self._graphs.append(nodes := NodeChanges(self.actor, self._attributes, graph, self._note))
+        try:
+            yield
+        finally:
+            with self._lock:
+                self._graphs.remove(nodes)
+                nodes.check()
+
+    def open_fiber(self, scope: Scope, record: Json | None) -> None:
+        """Watch a block that may stash. `record` comes from its last stash."""
+        with self._lock:
+            # A graph's task starts again with the recorded changes of its steps. See `stash`.
+            if (scope.attempt or not scope.memo) and scope.path not in self._fibers:
+                self._resumed[scope.path] = scope.stash
+                log = EditLog(self.actor, self._attributes, Mutations(scope.session, scope.path, {}))
+                self._fibers[scope.path] = edits = FiberEdits(self, log, scope, record)
+                edits.begin()
+
+    def close_fiber(self, scope: Scope) -> None:
+        """Stop watching a block, unless the retry of an enclosing step may continue from its stash."""
+        with self._lock:
+            if edits := self._fibers.get(scope.path):
+                edits.end_head()
+                if not (scope.attempt and scope.stash):
+                    del self._fibers[scope.path]
+
+    def note_read(self, fiber: str, state: Any) -> None:
+        """Note that the program reads a fiber's state."""
+        with self._lock:
+            if edits := self._fibers.get(fiber):
+                edits.note_read(state)
+
+    def note_call(self, scope: Scope) -> None:
+        """Note that code in a scope begins a step or an action."""
+        if self._fibers or self._graphs:
+            with self._lock:
+                for edits in filter(None, map(self._fibers.get, (scope.path, *ancestors(scope.path)))):
+                    edits.end_head()
+                if scope.memo:
+                    for graph in self._graphs:
+                        graph.check(scope.memo.path)
+
+    def stash(self, scope: Scope, state: Any, state_bytes: int) -> tuple[Json, Callable[[], None]]:
+        """Return the fields of a stash that keeps the fiber's changes, and a function to call after it."""
+        with self._lock:
+            if edits := self._fibers.get(scope.path):
+                return edits.stash(state, state_bytes)
+            # In a graph, each record has all earlier changes.
+            carriers = [step for step in self._carriers if step.startswith(scope.prefix)]
+            return {"state": state, "keep": carriers[-1:]}, lambda: None
 
     def note_lost(self, objects: Set[int], step: str) -> None:
         """Note the IDs of objects that have changed in a step's arguments, but that it cannot record."""
@@ -116,17 +203,24 @@ class AttributeEdits:
         with self._lock:
             is_earlier = record["turn"] != self._turn
             edits = {key: edit for key, edit in record["edits"] if not is_earlier or key in self._undone}
+            edits = {key: edit for key, edit in edits.items() if is_earlier or not self._is_stashed(edit)}
             if unseen := {key: edit for key, edit in edits.items() if key not in self._seen}:
                 with self._watcher.paused():
-                    self._repeat(unseen, is_earlier=is_earlier, is_nested=is_nested and not is_earlier)
-            for key, edit in edits.items():
-                if edit["kind"] in _UNDOABLE:
-                    self._carriers[step] = attribute_of(edit)
-                # A replay skips the steps inside a finished step or graph, whose end carries their changes.
-                if not (is_nested or is_skippable):
+                    self._repeat(unseen, step, is_earlier=is_earlier, is_nested=is_nested and not is_earlier)
+            # A replay skips the steps inside a finished step or graph, whose end carries their changes.
+            if is_skippable and not is_nested:
+                self._carriers[step] = None
+            elif not is_nested:
+                # A stash of the step's fiber would drop the edits of steps outside that fiber.
+                fibers = self._stashes_around(step).keys()
+                for key in [key for key, edit in edits.items() if fibers <= edit.get("fibers", {}).keys()]:
                     self._unconfirmed.pop(key, None)
 
-    def _repeat(self, edits: dict[str, Edit], *, is_earlier: bool, is_nested: bool) -> None:
+    def _is_stashed(self, edit: Edit) -> bool:
+        """Return whether a fiber has got the change from a later stash."""
+        return any(self._resumed.get(path, 0) > number for path, number in edit.get("fibers", {}).items())
+
+    def _repeat(self, edits: dict[str, Edit], step: str, *, is_earlier: bool, is_nested: bool) -> None:
         # An outer step that runs again has repeated its own changes.
         present = {key for key, edit in edits.items() if is_nested and self._replay.is_present(edit)}
         if present:
@@ -134,9 +228,11 @@ class AttributeEdits:
         is_disturbed = is_nested or any(edit["kind"] == "turn" for edit in edits.values())
         for key, edit in edits.items():
             self._seen.add(key)
+            owner = step if is_earlier else max(edit.get("fibers", ()), key=len, default="")
+            self._tell_blocks(attribute_of(edit), owner)
             self._unconfirmed[key] = edit = self._replay.rebased(edit) if is_earlier else edit
             if key not in present and (cause := self._replay.apply(edit, is_disturbed=is_disturbed)):
-                self._refuse(attribute_of(edit), cause)
+                self.refuse(attribute_of(edit), cause)
                 if is_earlier:
                     # The turn reports the loss. Otherwise the call could never succeed.
                     del self._undone[key]
@@ -159,21 +255,6 @@ class AttributeEdits:
             return [*self._undone, *self._carried][-_UNDONE_MAX:]
         return [key for key in self._undone if key not in self._seen]
 
-    def check_stash(self, prefix: str, warnings: set[object]) -> None:
-        """Refuse or warn about a fiber's stash that would drop a step that a replay needs for its changes."""
-        for step, name in list(self._carriers.items()):
-            if step.startswith(prefix):
-                problem = (
-                    f"a stash would drop step {step} and its change to {type(self.actor).__name__}.{name}; "
-                    "keep the value in the fiber's state, and assign the attribute after the fiber"
-                )
-                if self._is_strict:
-                    raise UsageError(problem)
-                del self._carriers[step]
-                if (key := ("stash", name)) not in warnings:
-                    warnings.add(key)
-                    print(f"prism: {problem}", file=sys.stderr)
-
     def has_unrecorded(self) -> bool:
         """Return whether a step may have made a change that no recorded result is known to carry."""
         return any(edit["kind"] != "turn" for edit in list(self._unconfirmed.values()))
@@ -181,23 +262,29 @@ class AttributeEdits:
     def refuse_unrecorded(self, cause: str) -> None:
         """Fail the turn, because Prism has refused a record."""
         name = next(map(attribute_of, list(self._unconfirmed.values())), "*")
-        self._refuse(name, f"{UNRECORDABLE}: {cause}")
+        self.refuse(name, f"{UNRECORDABLE}: {cause}")
 
     def check(self) -> None:
         """Raise `UsageError` if a change was lost, or would be lost in a replay."""
         if missing := self._replay.first_missing():
-            self._refuse(*missing)
+            self.refuse(*missing)
         if self._error:
             raise self._error
 
     def _note(self, edit: Edit) -> None:
         self._seen.add(key := os.urandom(8).hex())
-        self._unconfirmed[key] = edit
-        if edit.get("is_certain") and self._is_strict:
-            self._refuse(attribute_of(edit), edit["cause"])
+        step = edit.get("argument_of") or edit.get("variable_of")
+        fibers = self._stashes_around(step) if step else self._users.get(attribute_of(edit))
+        self._unconfirmed[key] = {**edit, "fibers": fibers} if fibers else edit
+        self.check_recordable(edit)
 
-    def _refuse(self, name: str, cause: str) -> None:
-        # The turn fails at its end, because a framework would hand an exception to the model.
+    def check_recordable(self, edit: Edit) -> None:
+        """Fail a strict turn if an edit stands for a change that a replay would lose."""
+        if edit.get("is_certain") and self._is_strict:
+            self.refuse(attribute_of(edit), edit["cause"])
+
+    def refuse(self, name: str, cause: str) -> None:
+        """Fail the turn at its end, because a framework would hand an exception to the model."""
         self._error = self._error or UsageError(f"cannot save {type(self.actor).__name__}.{name}: {cause}")
 
 
@@ -210,4 +297,4 @@ def note_access(actor: object, name: str) -> None:
     if name[:1] != "_" and (scope := known_scope()):
         edits = scope.session.attribute_edits
         if edits and edits.actor is actor:
-            edits.access(name, "step" if scope.attempt else "turn")
+            edits.access(name, scope)

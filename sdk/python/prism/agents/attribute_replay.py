@@ -8,7 +8,8 @@ from typing import Any
 from .._changes import ABSENT, SCALARS, Path, assign, dump, entries_of, fingerprint, load, lookup
 from ..errors import describe
 from .attribute_records import Edit, attribute_of, checksum
-from .identities import graft, outline
+from .identities import class_name, graft, outline
+from .mutations import Mutations
 from .session import Json
 
 _CONFLICT = "a replay cannot repeat a step's change to it; change it only in steps, through `self`"
@@ -19,12 +20,12 @@ class AttributeReplay:
 
     def __init__(self, values: Json) -> None:
         self._values = values
-        # The arguments of each step that the program waits for.
-        self.arguments: dict[str, Json] = {}
+        # The steps that the program waits for, by name.
+        self.awaited: dict[str, Mutations] = {}
         self._held: dict[str, Any] = {}
         self._misplaced: set[str] = set()
         self._grafted: set[int] = set()
-        self._awaited: list[Edit] = []
+        self._expected: list[Edit] = []
 
     def apply(self, edit: Edit, *, is_disturbed: bool) -> str | None:
         """Repeat or check an edit, or return why that fails.
@@ -43,7 +44,7 @@ class AttributeReplay:
 
     def first_missing(self) -> tuple[str, str] | None:
         """Return the attribute and the cause if the turn's own code has not repeated one of its changes."""
-        return next(((attribute_of(it), _CONFLICT) for it in self._awaited if self._is_untouched(it)), None)
+        return next(((attribute_of(it), _CONFLICT) for it in self._expected if self._is_untouched(it)), None)
 
     def is_present(self, edit: Edit) -> bool:
         """Return whether an entry has the value that an edit gives it."""
@@ -63,12 +64,21 @@ class AttributeReplay:
         return edit
 
     def _hold(self, edit: Edit, is_disturbed: bool) -> None:
-        root = self.arguments.get(edit["argument_of"]) if "argument_of" in edit else self._values
-        if root is None:
-            return  # The replay skips that step's caller too.
+        root = self._values
+        if name := edit.get("argument_of") or edit.get("variable_of"):
+            if not (step := self.awaited.get(name)):
+                return  # The replay skips that step's caller too.
+            if "variable_of" in edit:
+                return self._hold_variable(edit, _find(step.variables, load(edit["path"])))
+            root = step.arguments
         found = self._held[edit["token"]] = _find(root, load(edit["path"]))
         if found is ABSENT or (is_disturbed and outline(entries_of(found)) != edit["outline"]):
             self._misplaced.add(edit["token"])
+
+    def _hold_variable(self, edit: Edit, found: Any) -> None:
+        """A global may differ in this process. The turn then cannot refer to the object, so a copy does."""
+        if class_name(found) == edit["type"] and edit["outline"] in (None, outline(entries_of(found))):
+            self._held[edit["token"]] = found
 
     def _repeat(self, edit: Edit) -> bool:
         links = {load(path): token for path, token in edit.get("links", ())}
@@ -86,7 +96,7 @@ class AttributeReplay:
         if "checksum" in edit:
             return self.is_present(edit)
         if is_untouched := self._is_untouched(edit):
-            self._awaited.append(edit)  # Another thread may not have got there yet.
+            self._expected.append(edit)  # Another thread may not have got there yet.
         return edit["kind"] == "turn" or not is_untouched
 
     def _is_grafted(self, edit: Edit) -> bool:

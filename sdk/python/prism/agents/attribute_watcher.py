@@ -16,10 +16,12 @@ from .._json import dumps
 from ..errors import describe
 from .attribute_records import UNRECORDABLE, Edit, checksum, lost_edit
 from .attributes import Attributes
-from .identities import outline, parts_of
+from .closures import is_global, objects_in
+from .identities import class_name, outline, parts_of
 from .large_values import LargeValue
 from .mutations import Mutations
-from .snapshots import holds_any
+from .opaque_parts import OpaqueParts
+from .snapshots import holds_any, unknown_in
 
 # `unknown` is code that got the value before the step began.
 Author = Literal["step", "turn", "unknown"]
@@ -55,9 +57,11 @@ class AttributeWatcher:
     def __init__(self, actor: object, attributes: Attributes, note: Callable[[Edit], None]) -> None:
         self._actor, self._values, self._attributes, self._note = actor, vars(actor), attributes, note
         self._is_busy = False
-        self._running: set[Mutations] = set()
+        # Each step has the objects that were in its variables when it began.
+        self._running: dict[Mutations, dict[int, tuple[Path, Any, Any]]] = {}
         self._watches: dict[str, _Watch] = {}
         self._large: dict[str, LargeValue] = {}
+        self._opaque: dict[str, OpaqueParts] = {}
         # The attributes that existed when a running step began, and those of them that have no watch.
         self._names: set[str] = set()
         self._unwatched: set[str] = set()
@@ -68,18 +72,20 @@ class AttributeWatcher:
         """Start to watch an attempt."""
         with self._busy():
             self._check_unwatched(list(self._unwatched))
-            self._running.add(step)
+            self._running[step] = objects_in(step.variables)
             self._watch_all()
 
-    def access(self, name: str, author: Author) -> None:
-        """Note that code is about to read or assign an attribute."""
+    def access(self, name: str, author: Author, *, is_handover: bool = False) -> None:
+        """Note that code is about to use an attribute. `is_handover` ends the last change in any case."""
         if self._running and not self._is_busy:
             watch = self._watches.get(name)
-            if not watch or watch.author != author:
+            if not watch or watch.author != author or is_handover:
                 with self._busy():
                     self._check_unwatched([name])
                     if watch and watch.has_changed():
                         self._collect()
+                    self._check_opaque([name])
+                    self._watch_opaque(name)
                     self._watches[name] = _Watch(self._values, name, author)
 
     def end(self, step: Mutations) -> None:
@@ -87,15 +93,40 @@ class AttributeWatcher:
         with self._busy():
             unwatched = list(self._unwatched)
             self._check_unwatched([*unwatched, *self._values])
+            self._check_opaque(list(self._opaque))
             is_last = len(self._running) == 1
             self._collect(is_last=is_last)
-            self._running.remove(step)
+            del self._running[step]
             if is_last:
                 self._watches.clear()
                 self._names.clear()
                 self._tokens.clear()
             else:
                 self._watch_all()
+
+    def flush(self) -> None:
+        """Note the changes up to now, and continue to watch."""
+        with self._busy():
+            self._check_unwatched([*self._unwatched, *self._values])
+            self._check_opaque(list(self._opaque))
+            self._collect(is_last=True)
+            self._renew_watches()
+            self._tokens.clear()
+            self._watch_all()
+
+    def peek(self) -> list[Edit]:
+        """Return the edits that `flush` would note. Later edits start from the same values as these."""
+        edits: list[Edit] = []
+        with self._busy():
+            self._check_unwatched([*self._unwatched, *self._values])
+            self._check_opaque(list(self._opaque))
+            note, tokens, self._note = self._note, dict(self._tokens), edits.append
+            try:
+                self._collect(is_last=True)
+            finally:
+                self._note, self._tokens = note, tokens
+            self._watch_all()
+        return edits
 
     def note_lost(self, objects: Set[int], cause: str) -> None:
         """Note that nothing records the changes to the objects with these IDs, which attributes may hold."""
@@ -108,6 +139,7 @@ class AttributeWatcher:
         """Leave out the changes that a replay repeats while other steps run."""
         with self._busy():
             self._check_unwatched(list(self._unwatched))
+            self._check_opaque(list(self._opaque))
             self._collect()
             yield
             self._renew_watches()
@@ -136,6 +168,24 @@ class AttributeWatcher:
                 self._large[name].renew(value, arguments)
                 self._unwatched.add(name)
         self._names.update(self._values)
+        for name in self._names - self._opaque.keys():
+            if name[0] != "_":
+                self._watch_opaque(name)
+
+    def _watch_opaque(self, name: str) -> None:
+        is_scanned = name in self._unwatched
+        unknown = self._large[name].unknown() if is_scanned else unknown_in(self._values.get(name))
+        self._opaque[name] = OpaqueParts(unknown, lambda: self._attributes.stored(name))
+
+    def _check_opaque(self, names: list[str]) -> None:
+        """Note the changes inside objects such as arrays, which no edit can describe."""
+        for name in names:
+            author = self._watches[name].author if name in self._watches else "unknown"
+            parts = self._opaque.pop(name, None)
+            if parts and author != "turn" and (kind := parts.changed_type()):
+                advice = "change it outside steps and fibers that stash, or keep it in a list or a dataclass"
+                cause = f"a change inside its {kind.__name__} cannot be recorded; {advice}"
+                self._note(lost_edit(name, cause, is_certain=author == "step"))
 
     def _check_unwatched(self, names: Iterable[str]) -> None:
         """Note the changes to large or new attributes that bypassed the actor."""
@@ -201,7 +251,8 @@ class AttributeWatcher:
 
         def hold(part: Any, path: Path, entries: Any, **fields: str) -> None:
             with suppress(Exception):  # A key that cannot be recorded cannot be saved either.
-                edit = {"kind": "hold", "path": dump(path), "outline": outline(entries), **fields}
+                shape = None if entries is None else outline(entries)
+                edit = {"kind": "hold", "path": dump(path), "outline": shape, **fields}
                 self._note({**edit, "token": self._new_token(wanted.pop(id(part)))})
 
         for watch in self._watches.values():
@@ -214,9 +265,21 @@ class AttributeWatcher:
                 for path, part in parts_of(step.arguments):
                     if id(part) in wanted:
                         hold(part, path, entries_of(part), argument_of=step.step)
+        for step, objects in self._running.items():
+            for path, part, entries in [objects[key] for key in wanted if key in objects]:
+                hold(part, path, entries, variable_of=step.step, type=class_name(part))
+                if step.is_skippable and not is_global(path[0]):
+                    self._note_borrowed(part)
         for key, count in Counter(map(id, parts)).items():
             if count > 1 and key in wanted:
                 self._new_token(wanted[key])
+
+    def _note_borrowed(self, part: Any) -> None:
+        """A replay that skips a graph has no way to the variables of its tools."""
+        cause = "a tool has stored an object from its closure in it; store a copy"
+        for name, value in list(self._values.items()):
+            if name[0] != "_" and holds_any(value, {id(part)}):
+                self._note(lost_edit(name, cause, is_certain=True))
 
     def _new_token(self, value: Any) -> str:
         self._tokens[id(value)] = os.urandom(6).hex(), value
@@ -242,4 +305,5 @@ class AttributeWatcher:
                 edit["checksum"] = checksum([dump(new)])
         except Exception as error:  # Serializers are the program's code.
             edit = lost_edit(path[0], f"{UNRECORDABLE}: {describe(error)}", is_certain=author != "turn")
+            edit["author"] = author
         self._note(edit)

@@ -34,7 +34,7 @@ class Attributes:
             # Without `on_message`, the first call may still replace a value that cannot be saved.
             with suppress(*([] if has_handler and name not in saved else [TypeError])):
                 if has_handler or name not in saved:
-                    self._initial[name] = self._store(name)
+                    self._initial[name] = self.stored(name)
         self._unsaved = set(self._public()) - {*saved, *self._initial}
         if has_handler:
             self._find_defaults()
@@ -106,7 +106,7 @@ class Attributes:
 
     def _edit(self, name: str) -> Edit | None:
         if name not in self.saved:
-            stored = self._store(name)
+            stored = self.stored(name)
             # An unchanged default stays out of the state, so that an upgrade can edit it.
             is_default = name in self._defaults and not changes_between([name], self._defaults[name], stored)
             return None if is_default else Edit([assign([name], stored)], 0)
@@ -115,14 +115,15 @@ class Attributes:
             return None
         if edit := loaded.edit_end([name], saved, value):
             return edit
-        return Edit(changes_between([name], saved, loaded.keep_unknown_fields(value, self._store(name))), 0)
+        return Edit(changes_between([name], saved, loaded.keep_unknown_fields(value, self.stored(name))), 0)
 
     def _rebuild(self, name: str, kept: int) -> None:
         if name not in self._loaded:
             self._loaded[name] = SavedValue(self._hint(name))
         self._values[name] = self._loaded[name].load(self.saved[name], kept)
 
-    def _store(self, name: str) -> Any:
+    def stored(self, name: str) -> Any:
+        """Return an attribute's JSON form, or raise `TypeError`."""
         try:
             return encode(self._hint(name), self._values[name])
         except TypeError as error:

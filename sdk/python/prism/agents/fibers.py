@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Generic, TypeVar, overload
 
 from .._dual import Async, Operation, T, block, call_user, is_async
 from .._json import dumps, restore, restore_recorded, store
+from .attribute_records import split_record
 from .cleanups import shielded
 from .losers import cancel_before_stash
 from .scope import Scope, current, labelled
@@ -24,17 +25,32 @@ Item = TypeVar("Item")
 
 
 class Fiber(Generic[T]):
-    """A group of steps. `state` is its last stash, or else the initial state."""
+    """A group of steps. In an actor's turn, its stash also keeps the block's changes to attributes."""
 
     def __init__(self, scope: Scope, initial: T, hint: Any) -> None:
         self._scope, self._hint = scope, hint
         self._stashes = scope.session.started["stashes"]
-        self.state = initial
+        self._state, record = initial, None
         if saved := self._stashes.get(scope.path):
             scope.stash = saved["number"]
-            self.state = restore_recorded(hint, json.loads(dumps(saved["state"])))
+            state, record = split_record({"name": scope.path, "result": saved["state"]})
+            self._state = restore_recorded(hint, json.loads(dumps(state)))
+        self._edits = scope.session.attribute_edits
+        if self._edits:
+            self._edits.open_fiber(scope, record)
         self.stash = Operation(self._stash)
         self.cancel = Operation(self._cancel)
+
+    @property
+    def state(self) -> T:
+        """The last stash, or else the initial state."""
+        if self._edits:
+            self._edits.note_read(self._scope.path, self._state)
+        return self._state
+
+    @state.setter
+    def state(self, value: T) -> None:
+        self._state = value
 
     async def _cancel(self) -> None:
         """Cancel the fiber's open and future steps, except cleanup steps. They raise `StepCancelled`."""
@@ -49,19 +65,21 @@ class Fiber(Generic[T]):
         """Save `state` and the directory, and drop the fiber's finished steps except `keep`."""
         current().check_can_save("a stash")
         scope = self._scope
-        if scope.session.attribute_edits:
-            scope.session.attribute_edits.check_stash(scope.prefix, scope.session.warnings)
         try:
             text = dumps(store(self._hint, state))
         except TypeError as error:
             raise TypeError(f"cannot stash {scope.path}: {error}; check the `hint` of prism.fiber") from None
         restored = restore(self._hint, json.loads(text))
-        fields = {"state": json.loads(text), "keep": [step.name for step in keep]}
+        stored, edits = json.loads(text), self._edits
+        fields, edits_stored = edits.stash(scope, stored, len(text)) if edits else ({"state": stored}, None)
+        fields["keep"] = [*fields.get("keep", ()), *(step.name for step in keep)]
 
         def committed() -> None:
-            self.state = restored
+            self._state = restored
             # The retry of an enclosing step enters this fiber again in the same process.
-            self._stashes[scope.path] = {"number": scope.stash, "state": fields["state"]}
+            self._stashes[scope.path] = {"number": scope.stash, "state": stored}
+            if edits_stored:
+                edits_stored()
 
         await self._commit(fields, committed)
 
@@ -106,6 +124,8 @@ class FiberBlock(ContextDecorator, Generic[T]):
 
     def __exit__(self, *_: object) -> None:
         self._scope.__exit__()
+        if edits := self._scope.session.attribute_edits:
+            edits.close_fiber(self._scope)
 
     async def __aenter__(self) -> Fiber[T]:
         return self.__enter__()

@@ -31,6 +31,11 @@ def outline(entries: dict[Any, Any] | list[Any]) -> str:
     return digest(sorted(map(fingerprint, entries.values() if isinstance(entries, dict) else entries)))[:4]
 
 
+def class_name(value: Any) -> str:
+    """Name an object's class, so that a replay fills no object of another."""
+    return type(value).__qualname__
+
+
 def graft(copy: Any, links: dict[Path, str], held: dict[str, Any]) -> Any:
     """Return a recorded value with the `held` objects in the places that `links` gives."""
     done: set[str] = set()

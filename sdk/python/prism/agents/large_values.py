@@ -24,6 +24,13 @@ class LargeValue:
             for part, block in zip_longest(parts, self._blocks[: len(parts)])
         ]
 
+    def unknown(self) -> list[Any]:
+        """Return the objects of unknown kinds that `renew` has found, or would have without `ignored`."""
+        blocks = zip(self._blocks, _parts(self.value))
+        return [
+            it for block, part in blocks for it in (Snapshot(part) if block.is_partial else block).unknown
+        ]
+
     def has_changed(self) -> bool:
         """Return whether the value has changed since `renew`."""
         parts = _parts(self.value)

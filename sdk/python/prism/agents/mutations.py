@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Set
+from contextlib import suppress
 from typing import Any
 
 from .._changes import ABSENT, SCALARS, Change, Snapshot, assign, dump, fingerprint, load, lookup
@@ -34,6 +35,10 @@ class Mutations:
         self.arguments = {name: value for name, value in arguments.items() if type(value) not in SCALARS}
         self._snapshot: Snapshot | None = None
         self._executed = False
+        # In an actor's turn, the values that the function reaches as free variables and globals.
+        self.variables: Json = {}
+        # Whether a replay may skip the step, but run the code around its graph.
+        self.is_skippable = False
 
     def watch(self) -> None:
         """Note the state before the first attempt."""
@@ -57,6 +62,7 @@ class Mutations:
         if edits and len(dumps(whole)) > VALUE_BYTES_MAX:
             self._warn(", ".join(self.arguments), "it exceeds 16 MiB")
             edits.clear()
+            self._report_lost(list(self._snapshot.changes()) if self._snapshot else [])
         return whole if edits or is_reserved else result
 
     def _edits(self) -> list[Any]:
@@ -77,6 +83,7 @@ class Mutations:
                 edits.append([digest(edit)[:8], fingerprint(old), *edit])
             except Exception as error:  # The effect has happened, and a cached client does no harm.
                 self._warn(path[0], describe(error))
+                self._report_lost([(path, old, new)])
         return edits
 
     def restore(self, recorded: Any) -> Any:
@@ -122,7 +129,8 @@ class Mutations:
     def _report_lost(self, changes: list[Change]) -> None:
         """An argument may be part of an actor's state, which must not be saved without the change."""
         if edits := self._session.attribute_edits:
-            edits.note_lost({id(lookup(self.arguments, path[:-1])) for path, _, _ in changes}, self.step)
+            with suppress(LookupError, TypeError):  # A parallel tool may have replaced the object since.
+                edits.note_lost({id(lookup(self.arguments, path[:-1])) for path, _, _ in changes}, self.step)
 
     def _warn(self, name: str, cause: str) -> None:
         key = self.step.rpartition("/")[2].partition(":")[0], name, cause

@@ -276,6 +276,11 @@ def current() -> Scope:
     scope = reading_scope()
     if scope.query:
         raise UsageError(f"{scope.query} is read-only and cannot use steps or actions; use an ordinary call")
+    return resolved(scope)
+
+
+def resolved(scope: Scope) -> Scope:
+    """Return the scope that a framework selects for the calling code."""
     for resolve in RESOLVERS:
         scope = resolve(scope)
     return scope

@@ -10,10 +10,12 @@ import functools
 import gc
 from collections import deque
 from collections.abc import Set
-from itertools import chain, compress
+from enum import Enum
+from itertools import chain, compress, filterfalse
 from operator import is_
 from typing import Any
 
+from .._changes import SCALARS
 from .._hints import is_record
 
 # A list is compared in blocks of this many items.
@@ -21,17 +23,31 @@ BLOCK_ITEMS = 128
 # Below this depth, the walk looks out for cycles.
 _TREE_DEPTH = 8
 _COLLECTIONS = (list, dict, tuple, set, frozenset, deque)
+_CONSTANT_MODULES = ("datetime", "decimal", "fractions", "ipaddress", "pathlib", "re", "uuid", "zoneinfo")
 
 
 @functools.cache
-def _is_container(kind: type) -> bool:
+def is_container(kind: type) -> bool:
+    """Return whether a snapshot covers the contents of a class's instances."""
     return issubclass(kind, _COLLECTIONS) or is_record(kind)
 
 
 @functools.cache
 def _is_constant(kind: type) -> bool:
-    """An object that hashes by its value, such as a date, does not change."""
-    return kind is type(None) or issubclass(kind, type) or kind.__hash__ not in (None, object.__hash__)
+    """A hash is no proof, because a class may hash only the part of its state that does not change."""
+    if kind is type(None) or issubclass(kind, (type, Enum, str, bytes, int, float, complex)):
+        return True
+    return kind.__module__.partition(".")[0] in _CONSTANT_MODULES or kind.__module__ == "pydantic.networks"
+
+
+@functools.cache
+def private_fields(kind: type) -> list[str]:
+    """Return the fields of a dataclass that are stored, but that `entries_of` omits."""
+    if not hasattr(kind, "__dataclass_fields__"):
+        return []
+    from dataclasses import fields
+
+    return [field.name for field in fields(kind) if field.name[0] == "_"]
 
 
 def _select(values: list[Any], types: set[type], wanted: set[type]) -> list[Any]:
@@ -46,6 +62,8 @@ class Snapshot:
     def __init__(self, values: list[Any], ignored: Set[int] = frozenset()) -> None:
         """Leave out the contents of the objects with the IDs in `ignored`."""
         self.size, self._is_complete, self.is_partial = len(values), True, False
+        # The objects with a state that `entries_of` does not list in full.
+        self.unknown: list[Any] = []
         self._containers: list[Any] = []
         self._collections: list[Any] = []
         self._objects: list[Any] = []
@@ -63,8 +81,10 @@ class Snapshot:
     def _add(self, level: list[Any]) -> list[Any]:
         """Note the containers among these objects, and return them."""
         types = set(map(type, level))
-        kinds = set(filter(_is_container, types))
-        self._is_complete &= all(map(_is_constant, types - kinds))
+        kinds = set(filter(is_container, types))
+        unknown = set(filterfalse(_is_constant, types - kinds))
+        self._is_complete &= not unknown
+        self.unknown += _select(level, types, {*unknown, *filter(private_fields, kinds)})
         containers = _select(level, types, kinds)
         # Python creates an instance's dictionary on demand, which would look like a change.
         deque(map(vars, _select(containers, kinds, {it for it in kinds if it.__dictoffset__})), 0)
@@ -99,6 +119,11 @@ class Snapshot:
 def holds_any(value: Any, objects: Set[int]) -> bool:
     """Return whether a value is or contains an object with one of these IDs."""
     return Snapshot([value], objects).is_partial
+
+
+def unknown_in(value: Any) -> list[Any]:
+    """Return the objects in a value with a state that `entries_of` does not list in full."""
+    return [] if type(value) in SCALARS else Snapshot([value]).unknown
 
 
 class ListSnapshot:

@@ -87,7 +87,7 @@ def step(function: Any = None, /, **options: Unpack[StepOptions]) -> Any:
             return signature.encode("return", value, shared=False)
 
         result = await run_step(
-            scope, request, body, lambda error: isinstance(error, retry_on), encode, inputs
+            scope, request, body, lambda error: isinstance(error, retry_on), encode, inputs, code=function
         )
         return signature.decode("return", result)
 

@@ -3,6 +3,7 @@
 import { actionCall } from "./action.ts";
 import type { Duration } from "./duration.ts";
 import { StepTimeout, UsageError, ignore } from "./errors.ts";
+import type { FiberEdits, FiberStash } from "./fiber-edits.ts";
 import { type Pending, pending } from "./pending.ts";
 import { nextTurn, perform } from "./perform.ts";
 import { type Scope, currentScope } from "./scope.ts";
@@ -25,7 +26,9 @@ export function fiber<State, Result>(name: string, initial: State, body: (fiber:
 export function fiber(name: string, initial: unknown, stashing?: (fiber: Fiber<unknown>) => unknown): Pending<unknown> {
   const parent = currentScope();
   const scope = parent.child(parent.claim(name));
-  const handle = open(scope, stashing && decode(encode(initial, `${name}: state`)));
+  const state = stashing && decode(encode(initial, `${name}: state`));
+  const edits = stashing && scope.turn?.edits.openFiber(scope, scope.session.stashes.get(scope.path));
+  const handle = open(scope, state, commitStash, edits);
   let settled = false;
   const run = async () => {
     try {
@@ -35,26 +38,35 @@ export function fiber(name: string, initial: unknown, stashing?: (fiber: Fiber<u
       return result;
     } finally {
       settled = true;
+      edits?.close();
     }
   };
   return pending(run(), () => !settled && cancelFiber(scope));
 }
 
 /** Continues from the last stash of `scope`. `commit` sends the next one. */
-export function open<State>(scope: Scope, initial: State, commit = commitStash): Fiber<State> {
+export function open<State>(scope: Scope, initial: State, commit = commitStash, edits?: FiberEdits): Fiber<State> {
   const saved = scope.session.stashes.get(scope.path);
   scope.stash = saved?.number ?? 0;
-  const handle = {
-    state: saved ? (decode(saved.state) as State) : initial,
+  let current = saved ? (decode(saved.state) as State) : initial;
+  return {
+    get state() {
+      edits?.noteRead(current);
+      return current;
+    },
+    set state(state) {
+      current = state;
+    },
     stash: async (state: State) => {
       const encoded = encode(state, `${scope.path || "root"}: state`);
-      await commit(scope, () => ({ state: encoded }));
+      let stash: FiberStash | undefined;
+      await commit(scope, () => (stash = edits?.stash(encoded))?.fields ?? { state: encoded });
+      stash?.commit();
       // The retry of an enclosing step enters this fiber again in the same process.
       scope.session.stashes.set(scope.path, { number: scope.stash, state: encoded });
-      handle.state = decode(encoded) as State;
+      current = decode(encoded) as State;
     },
   };
-  return handle;
 }
 
 function cancelFiber(scope: Scope): boolean {

@@ -9,6 +9,7 @@ import { span } from "./duration.ts";
 import { ApiError, Cancelled, PermanentError, StepFailed, StepTimeout, UsageError, ValueError } from "./errors.ts";
 import { describe, ignore, kindOf } from "./errors.ts";
 import type { Scope, StepIdentity } from "./scope.ts";
+import type { TurnEdits } from "./turn-edits.ts";
 import { type Json, VALUE_BYTES_MAX } from "./values.ts";
 import type { Call, Waiter } from "./waiter.ts";
 import type { StepView, Usage } from "./wire.ts";
@@ -25,6 +26,8 @@ export interface LocalWork {
   body: () => Promise<Json> | Json;
   timeoutMs?: number;
   retryOn?: (error: unknown) => boolean;
+  /** Records the changes that `body` makes to an actor's state. */
+  edits?: TurnEdits;
 }
 
 type Outcome = { result: Json } | { error: { message: string; retry?: boolean; kind?: string; timed_out?: boolean; retry_after?: string } };
@@ -70,7 +73,18 @@ export class LocalStep implements Call {
   async stop(): Promise<Usage | undefined> {
     const current = this.#current;
     if (current) await within(this.#work.request.writes ? STOP_MS.writing : STOP_MS.other, current.outcome);
+    if (current) await this.#markUnrecorded();
     return current?.attempt.takeUsage();
+  }
+
+  async #markUnrecorded(): Promise<void> {
+    const { edits } = this.#work;
+    try {
+      await edits?.markUnrecorded(this.scope, this.name);
+    } catch (error) {
+      if (!(error instanceof ApiError)) throw error;
+      edits?.refuse(`a step's change to it cannot be recorded: ${describe(error)}`);
+    }
   }
 
   async #attempt(begun: StepView, waiter: Waiter, outer: AbortSignal): Promise<StepView> {
@@ -86,7 +100,10 @@ export class LocalStep implements Call {
     const header = { name: this.name, attempt: attempt.attempt, effect_key: attempt.effectKey, usage: attempt.takeUsage() };
     const finish = (fields: object) => session.connection.send<StepView>("finish", { ...header, ...fields });
     try {
-      if ("error" in outcome) return await finish(outcome);
+      if ("error" in outcome) {
+        if (!waiter.cancellation) await this.#markUnrecorded();
+        return await finish(outcome);
+      }
       // The reply has its own result if Prism masked a secret in it.
       return { ...outcome, ...(await finish({ ...outcome, ...attempt.effects })) };
     } catch (error) {
@@ -104,7 +121,8 @@ export class LocalStep implements Call {
     attempt.signal.addEventListener("abort", stopWaits);
     try {
       attempt.signal.throwIfAborted();
-      const result = await this.#inContext(() => inner.enter(() => this.#callBody(waiter)));
+      const call = () => this.#inContext(() => inner.enter(() => this.#callBody(waiter)));
+      const result = await (this.#work.edits?.watch(this.name, call) ?? call());
       const bytes = Buffer.byteLength(JSON.stringify(result));
       if (bytes > VALUE_BYTES_MAX) throw new ValueError("result", `has ${bytes} bytes; keep data above 16 MiB in a file`);
       return { result };

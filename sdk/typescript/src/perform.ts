@@ -25,6 +25,7 @@ export function defined({ session }: Scope, name: string): string[] | undefined 
 export function begin(call: Call): Waiter {
   const { attempt, session } = call.scope;
   if (!call.scope.cleanup) attempt?.signal.throwIfAborted();
+  call.scope.turn?.edits.noteCall(call.scope, call.name);
   const waiter = session.dispatcher.add(call);
   if (!attempt) return waiter;
   const settled = waiter.settled.promise;

@@ -4,12 +4,14 @@
 // numbered. Journals outlive SDK versions, so this format must not change.
 
 import { AsyncLocalStorage } from "node:async_hooks";
+import { promiseHooks } from "node:v8";
 
 import type { Attempt } from "./attempt.ts";
 import type { CarriedCalls } from "./carried.ts";
 import { UsageError } from "./errors.ts";
 import type { Session } from "./session.ts";
 import type { ActorState } from "./state.ts";
+import type { TurnEdits } from "./turn-edits.ts";
 import type { Turn } from "./turns.ts";
 import { digest } from "./values.ts";
 
@@ -34,7 +36,7 @@ export class Scope {
   writer: string | undefined;
   cleanup: boolean;
   /** The actor's turn that this code runs in. */
-  turn: (Turn & { state: ActorState; carried: CarriedCalls }) | undefined;
+  turn: (Turn & { state: ActorState; carried: CarriedCalls; edits: TurnEdits }) | undefined;
   /** The default for steps that do not set this option. */
   onExhausted: "raise" | undefined;
   /** Whether this is the handler of a read-only call. */
@@ -58,7 +60,14 @@ export class Scope {
 
   /** Makes this the current scope of `body` and of all that it starts. */
   enter<T>(body: () => T): T {
-    return storage.run(this, body);
+    const outer = storage.getStore();
+    this.turn?.edits.enter(this);
+    try {
+      return storage.run(this, body);
+    } finally {
+      // The caller of a step's function is the SDK.
+      if (outer && outer.attempt === this.attempt) outer.turn?.edits.enter(outer);
+    }
   }
 
   child(path: string): Scope {
@@ -117,6 +126,23 @@ export function segment(label: string): string {
   const name = label.toWellFormed().replace(/[%/@#+\p{Cc}]/gu, encodeURIComponent);
   const fits = name && label.isWellFormed() && Buffer.byteLength(name) <= LABEL_BYTES_MAX;
   return fits ? name : `${name.slice(0, 16).toWellFormed()}:${digest(label).slice(0, 12)}`;
+}
+
+let isTracking = false;
+
+/** From now on, tells a turn whenever a promise resumes its code. */
+export function trackTurns(): void {
+  if (isTracking) return;
+  isTracking = true;
+  const scopes = new WeakMap<object, Scope>();
+  promiseHooks.onInit((promise) => {
+    const scope = storage.getStore();
+    if (scope?.turn) scopes.set(promise, scope);
+  });
+  promiseHooks.onBefore((promise) => {
+    const scope = scopes.get(promise);
+    scope?.turn?.edits.enter(scope);
+  });
 }
 
 export function isInAgent(): boolean {

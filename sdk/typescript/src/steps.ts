@@ -66,8 +66,8 @@ interface StepCall {
 
 type Recorder = <Result>(scope: Scope, call: StepCall, body: () => Result) => Pending<Awaited<Result>>;
 
-/** Checks a step's options, and returns a function that records its calls. */
-export function recorder(name: string, options: StepOptions): Recorder {
+/** Checks a step's options, and returns a function that records its calls. Only the program's code can reach an actor's state. */
+export function recorder(name: string, options: StepOptions, { runsProgram = true } = {}): Recorder {
   const unknown = Object.keys(options).find((option) => !OPTIONS.includes(option));
   if (unknown) throw new UsageError(`step ${name} has no option ${unknown}; use one of ${OPTIONS.join(", ")}`);
   const { backoff, timeout, retryOn, writes, onExhausted, preview = true, fixedName = false } = options;
@@ -96,7 +96,11 @@ export function recorder(name: string, options: StepOptions): Recorder {
       defined: defined(scope, identity.name),
     };
     const run = async () => encode(await body(), "result");
-    return perform(new LocalStep(scope, { request, body: run, timeoutMs, retryOn }), (result) => decode(result) as never);
+    const edits = runsProgram ? scope.turn?.edits : undefined;
+    return perform(new LocalStep(scope, { request, body: run, timeoutMs, retryOn, edits }), (result) => {
+      edits?.restore(scope, identity.name, result);
+      return decode(result) as never;
+    });
   };
 }
 

@@ -4,9 +4,10 @@ import { CarriedCalls } from "./carried.ts";
 import { ApiError, Cancelled, UsageError, ValueError, causes, describe, kindOf } from "./errors.ts";
 import { type Message, receiveWith, reply, replyError } from "./messages.ts";
 import { query, read } from "./queries.ts";
-import { type Scope, currentScope, readingScope } from "./scope.ts";
+import { type Scope, currentScope, readingScope, trackTurns } from "./scope.ts";
 import { commitStash, openWork } from "./stashes.ts";
 import { ActorState, type StateUpdate } from "./state.ts";
+import { TurnEdits } from "./turn-edits.ts";
 import { type Json, decode, encode, plain } from "./values.ts";
 import type { TurnOutcome } from "./wire.ts";
 
@@ -64,6 +65,7 @@ export class TurnLoop {
   /** Serves messages until the agent is cancelled. */
   run(): Promise<never> {
     const scope = this.#scope;
+    trackTurns();
     return scope.enter(async () => {
       for (;;) await this.#serve(await receiveWith({}, { turn: scope.session.hasTurns || undefined }));
     });
@@ -73,10 +75,11 @@ export class TurnLoop {
     const scope = this.#scope;
     const named = this.#methods.get(message.subject ?? "");
     const atomic = !named && this.#onMessage !== undefined;
-    scope.turn = { number: scope.stash + 1, message, state: this.#state, carried: this.#carried };
+    const edits = new TurnEdits(this.#state.value, { isStrict: atomic });
+    scope.turn = { number: scope.stash + 1, message, state: this.#state, carried: this.#carried, edits };
     // A step that keeps failing ends this turn, instead of holding up the next messages.
     scope.onExhausted = atomic ? "raise" : undefined;
-    const outcome = await this.#call(named ?? this.#onMessage, message);
+    const outcome = await this.#call(named ?? this.#onMessage, message, edits);
     const endRefused = (rollsBack: boolean) => (error: unknown) => {
       if (!(error instanceof ValueError || error instanceof ApiError)) throw error;
       return this.#end(message, this.#failure(message, error), { atomic, rollsBack });
@@ -88,10 +91,12 @@ export class TurnLoop {
     scope.turn = scope.onExhausted = undefined;
   }
 
-  async #call(method: Method | undefined, message: Message): Promise<TurnOutcome> {
+  async #call(method: Method | undefined, message: Message, edits: TurnEdits): Promise<TurnOutcome> {
     try {
       if (!method) throw new UsageError(`no method ${JSON.stringify(message.subject)}; use one of ${[...this.#methods.keys()].join(", ")}`);
-      return { result: resultFor(message, await method(this.#state.value as never, (message.body ?? undefined) as never)) };
+      const result = await method(this.#state.value as never, (message.body ?? undefined) as never);
+      edits.check();
+      return { result: resultFor(message, result) };
     } catch (error) {
       const cancelled = causes(error).find((cause) => cause instanceof Cancelled);
       if (cancelled) throw cancelled;

@@ -129,6 +129,7 @@ const DECODERS: Record<string, (value: never) => unknown> = {
   Map: (entries: Json) => new Map(decode(entries) as [unknown, unknown][]),
   Set: (items: Json) => new Set(decode(items) as unknown[]),
   object: decodeFields,
+  edited: decode,
 };
 
 /** Rebuilds a value. The result shares nothing with `json`. */

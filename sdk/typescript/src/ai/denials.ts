@@ -4,6 +4,7 @@
 // The correction changes only that request, on which no step's name depends. No tool runs after a denial.
 
 import type { CarriedCalls } from "../carried.ts";
+import { withoutEdits } from "../edits.ts";
 import type { StepOutcome } from "../wire.ts";
 
 const HAS_RUN = "This call already ran in an earlier turn that failed. A later denial did not undo it.";
@@ -62,7 +63,7 @@ function describeOutcome(steps: Record<string, StepOutcome>, isFiltered: boolean
   const own = Object.entries(steps).find(([name]) => !name.includes("/"))?.[1];
   if (!own) return "Its result is not available, and it may not have finished.";
   if (own.error) return `Its error: ${shortened(own.error.message)}`;
-  return isFiltered ? "It finished." : `Its result: ${shortened(JSON.stringify(own.result ?? null))}`;
+  return isFiltered ? "It finished." : `Its result: ${shortened(JSON.stringify(withoutEdits(own.result ?? null)))}`;
 }
 
 function shortened(text: string): string {

@@ -100,7 +100,7 @@ export class Run {
     const retryOn = (error: unknown) =>
       error instanceof RequestFailure && error.transient && (hasToolAttempts || (error.status === 429 && !wasAccepted));
     const onCrash = hosted.every((policy) => policy.onCrash === "retry") ? "retry" : "park";
-    const record = recorder(label, { onCrash, writes: false, maxAttempts: maxRetries + 1, retryOn });
+    const record = recorder(label, { onCrash, writes: false, maxAttempts: maxRetries + 1, retryOn }, { runsProgram: false });
     const body = async () => {
       const attempt = currentScope().attempt as Attempt;
       hasToolAttempts = hosted.every((policy) => attempt.attempt < toolAttempts(policy));

@@ -1,0 +1,108 @@
+// Describes the changes to an actor's state as edits.
+
+import { commonStart, hasItems, itemsOf, kindOf, pairs, summary } from "./containers.ts";
+import type { Edit, Item, Part, Path } from "./edits.ts";
+import { encode } from "./values.ts";
+
+const EMPTY: Record<string, object> = { Object: {}, Array: [], Map: new Map(), Set: new Set() };
+
+/** The items that each object in a state had. */
+export class Shadow {
+  readonly #root: object;
+  readonly #items = new Map<object, unknown[]>();
+
+  constructor(root: object) {
+    this.#root = root;
+    this.#add([root]);
+  }
+
+  #add(values: unknown[]): void {
+    for (const pending = [...values]; pending.length > 0; ) {
+      const value = pending.pop();
+      if (!kindOf(value) || this.#items.has(value as object)) continue;
+      const items = itemsOf(value as object);
+      this.#items.set(value as object, items);
+      for (const item of items) if (typeof item === "object") pending.push(item);
+    }
+  }
+
+  #changed(): Map<object, unknown[]> {
+    const changed = new Map<object, unknown[]>();
+    for (const [object, old] of this.#items) if (!hasItems(object, old)) changed.set(object, itemsOf(object));
+    return changed;
+  }
+
+  /** Accepts the changes without describing them. */
+  skip(changed = this.#changed()): void {
+    for (const [object, items] of changed) {
+      const kept = commonStart(this.#items.get(object) ?? [], items);
+      this.#items.set(object, items);
+      this.#add(items.slice(kept));
+    }
+  }
+
+  /** Returns the changes since the last call. With `keep`, the next call starts from the same state as this one. */
+  edit({ keep = false } = {}): Edit | undefined {
+    const changed = this.#changed();
+    if (changed.size === 0) return undefined;
+    try {
+      const parts = this.#parts(changed);
+      return parts.length > 0 ? { parts } : undefined;
+    } catch (error) {
+      return { lost: `a change to it cannot be recorded: ${(error as Error).message}` };
+    } finally {
+      if (!keep) this.skip(changed);
+    }
+  }
+
+  #parts(changed: Map<object, unknown[]>): Part[] {
+    const [pathOf, created] = [this.#paths(), new Map<unknown, number>()];
+    const describe = (value: unknown): Item => {
+      const [kind, at, again] = [kindOf(value), pathOf(value), created.get(value)];
+      if (!kind) return { value: encode(value, "a value") };
+      if (at) return { at };
+      if (again !== undefined) return { again };
+      created.set(value, created.size);
+      const empty = EMPTY[kind];
+      return empty ? { create: encode(empty, ""), items: itemsOf(value as object).map(describe) } : { create: encode(value, "a value") };
+    };
+    return [...changed].flatMap(([object, now]): Part[] => {
+      const [at, old] = [pathOf(object), this.#items.get(object) ?? []];
+      if (!at) return [];
+      if (kindOf(object) === "Object" && keepsOrder(old, now)) {
+        const [before, after] = [new Map(pairs(old)), new Map(pairs(now))];
+        const keys = [...new Set([...after.keys(), ...before.keys()])].filter((key) => !Object.is(before.get(key), after.get(key)));
+        const item = (key: string) => (after.has(key) ? { item: describe(after.get(key)) } : {});
+        return keys.map((key) => ({ at, key, old: summary([before.get(key)]), now: summary([after.get(key)]), ...item(key) }));
+      }
+      const keep = commonStart(old, now);
+      return [{ at, keep, old: summary(old.slice(keep)), now: summary(now.slice(keep)), items: now.slice(keep).map(describe) }];
+    });
+  }
+
+  /** Returns a function that gives the path which an object had. */
+  #paths(): (value: unknown) => Path | undefined {
+    const parents = new Map<unknown, [object, string | number] | undefined>([[this.#root, undefined]]);
+    for (const object of parents.keys() as Iterable<object>) {
+      const [items, isRecord] = [this.#items.get(object) ?? [], kindOf(object) === "Object"];
+      for (const [at, item] of items.entries()) {
+        if (kindOf(item) && !parents.has(item)) parents.set(item, [object, isRecord ? (items[at - 1] as string) : at]);
+      }
+    }
+    // Objects that have left the state would slow down every later comparison.
+    for (const object of this.#items.keys()) if (!parents.has(object)) this.#items.delete(object);
+    return (value) => {
+      const path: Path = [];
+      for (let link = parents.get(value); link; link = parents.get(link[0])) path.unshift(link[1]);
+      return parents.has(value) ? path : undefined;
+    };
+  }
+}
+
+/** Assignments add keys at the end, so they cannot express another order. */
+function keepsOrder(old: unknown[], now: unknown[]): boolean {
+  const keys = pairs(now).map(([key]) => key);
+  const present = new Set(keys);
+  const assigned = Object.fromEntries([...pairs(old).filter(([key]) => present.has(key)), ...pairs(now)]);
+  return commonStart(Object.keys(assigned), keys) === keys.length;
+}

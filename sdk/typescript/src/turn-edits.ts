@@ -1,0 +1,176 @@
+// Records the changes that steps make to an actor's state, because a replay skips their code.
+//
+// A change belongs to the code that was running. Results can overtake each other, so each carries all edits that are
+// not yet known to be recorded, and a replay applies each edit once.
+
+import { randomUUID } from "node:crypto";
+import { isDeepStrictEqual } from "node:util";
+
+import { type Edit, applyEdit, recordOf, withEdits } from "./edits.ts";
+import { UsageError } from "./errors.ts";
+import { FiberEdits } from "./fiber-edits.ts";
+import type { Scope } from "./scope.ts";
+import { Shadow } from "./shadow.ts";
+import { type Json, VALUE_BYTES_MAX } from "./values.ts";
+import type { Stash, StepView } from "./wire.ts";
+
+// Journals hold this name. It marks a step that changed the state, but has no result to carry the edits.
+const UNRECORDED = "prism.state";
+const WRAPPER_BYTES = 200;
+
+/** The stash number of each fiber around some code, by path. */
+type Stashes = Record<string, number>;
+
+/** An edit with the fibers that it was made in. A later stash of one of them has it too. */
+interface StepEdit {
+  edit: Edit;
+  fibers: Stashes;
+}
+
+export class TurnEdits {
+  readonly state: object;
+  /** The fibers whose stashes carry edits, by path. */
+  readonly fibers = new Map<string, FiberEdits>();
+  /** Whether a change that a replay would lose fails the first run too. Released methods are free to make one. */
+  readonly #isStrict: boolean;
+  readonly #unconfirmed = new Map<string, StepEdit>();
+  readonly #seen = new Set<string>();
+  /** The steps that have a mark, until they return a result. */
+  readonly #marked = new Set<string>();
+  /** The stash number that each fiber has continued from. */
+  readonly #resumed = new Map<string, number>();
+  /** The fibers around the step that ran last. */
+  #stepFibers: Stashes = {};
+  #shadow: Shadow | undefined;
+  #running = 0;
+  #isInStep = false;
+  #error: UsageError | undefined;
+
+  constructor(state: object, { isStrict }: { isStrict: boolean }) {
+    this.state = state;
+    this.#isStrict = isStrict;
+  }
+
+  /** Notes that code in `scope` is about to run. */
+  enter(scope: Scope): void {
+    for (const fiber of this.fibers.values()) fiber.enter(scope.prefix);
+    if (this.#running === 0) return;
+    const isInStep = scope.attempt !== undefined;
+    const fibers = isInStep ? this.#stashesAround(scope) : this.#stepFibers;
+    if (isInStep === this.#isInStep && isDeepStrictEqual(fibers, this.#stepFibers)) return;
+    this.#switchTo(isInStep);
+    this.#stepFibers = fibers;
+    // The callbacks of timers and sockets have no promise. While a step runs, they count as its code.
+    if (!isInStep) queueMicrotask(() => process.nextTick(() => this.#running > 0 && !this.#isInStep && this.#switchTo(true)));
+  }
+
+  #stashesAround(inner: Scope): Stashes {
+    const stashes: Stashes = {};
+    for (let scope: Scope | undefined = inner; scope; scope = scope.parent) {
+      if (this.fibers.has(scope.path)) stashes[scope.path] = scope.stash;
+    }
+    return stashes;
+  }
+
+  #switchTo(isInStep: boolean): void {
+    if (!this.#shadow) this.#shadow = new Shadow(this.state);
+    else if (!this.#isInStep) this.#shadow.skip();
+    else this.#note(this.#shadow.edit());
+    this.#isInStep = isInStep;
+  }
+
+  #note(edit: Edit | undefined): void {
+    if (!edit) return;
+    const id = randomUUID().slice(-12);
+    this.#seen.add(id);
+    this.#unconfirmed.set(id, { edit, fibers: this.#stepFibers });
+    this.checkRecordable(edit);
+  }
+
+  /** Calls a step's function, and returns the result to record. */
+  async watch(step: string, body: () => Promise<Json>): Promise<Json> {
+    this.#marked.delete(step);
+    this.#running++;
+    let result;
+    try {
+      result = await body();
+    } finally {
+      if (this.#isInStep) this.#switchTo(this.#running > 1);
+      this.#running--;
+    }
+    if (this.#unconfirmed.size === 0) return result;
+    if (Buffer.byteLength(JSON.stringify([result, ...this.#unconfirmed])) > VALUE_BYTES_MAX - WRAPPER_BYTES) {
+      this.#unconfirmed.clear();
+      this.#note({ lost: "a step's changes and result exceed 16 MiB" });
+    }
+    return withEdits(result, { edits: [...this.#unconfirmed] });
+  }
+
+  /** Marks a step that is about to fail or be cancelled, if its changes would be lost with it. */
+  async markUnrecorded({ session: { connection } }: Scope, step: string): Promise<void> {
+    if (this.#isInStep) this.#switchTo(true);
+    if (this.#unconfirmed.size === 0) return;
+    const request = { name: `${step}/${UNRECORDED}`, stash: 0, cleanup: true, skippable: true, on_crash: "retry", writes: false };
+    const { name, state, attempt, effect_key } = await connection.send<StepView>("step", { ...request, token: randomUUID(), wait: false });
+    if (state === "RUNNING") await connection.send("finish", { name, attempt, effect_key, result: null });
+  }
+
+  /** Notes that the program begins a step, an action or a stash. */
+  noteCall(scope: Scope, name: string | undefined): void {
+    for (const fiber of this.fibers.values()) fiber.noteCall(scope);
+    if (name && scope.session.history.has(`${name}/${UNRECORDED}`)) this.#marked.add(name);
+  }
+
+  /** Repeats the edits in the result of a step in `scope` that this process has not made. */
+  restore(scope: Scope, step: string, result: Json): void {
+    this.#marked.delete(step);
+    const around = Object.keys(this.#stashesAround(scope));
+    for (const [id, recorded] of (recordOf(result) as { edits: [string, StepEdit][] } | undefined)?.edits ?? []) {
+      const { fibers } = recorded;
+      if (Object.entries(fibers).some(([path, stash]) => (this.#resumed.get(path) ?? 0) > stash)) continue;
+      if (!this.#seen.has(id)) {
+        this.#seen.add(id);
+        this.#unconfirmed.set(id, recorded);
+        this.#repeat(scope, recorded);
+      }
+      // A replay skips the steps inside a finished step, and a stash would drop the edits of steps outside its fiber.
+      if (!scope.attempt && around.every((path) => path in fibers)) this.#unconfirmed.delete(id);
+    }
+  }
+
+  #repeat(scope: Scope, { edit, fibers }: StepEdit): void {
+    const innermost = Object.keys(fibers).reduce((one, other) => (one.length > other.length ? one : other), "");
+    for (const fiber of this.fibers.values()) fiber.enter(`${innermost}/`);
+    const wasInStep = this.#isInStep;
+    if (wasInStep) this.#switchTo(false);
+    this.refuse(applyEdit(this.state, edit, { mayBePresent: scope.attempt !== undefined }));
+    if (wasInStep) this.#switchTo(true);
+    this.enter(scope);
+  }
+
+  /** Watches a fiber that may stash. The retry of an enclosing step continues with the same edits. */
+  openFiber(scope: Scope, stash: Stash | undefined): FiberEdits {
+    const known = this.fibers.get(scope.path);
+    if (known) return known;
+    const fiber = new FiberEdits(this, scope, stash?.state);
+    this.fibers.set(scope.path, fiber);
+    this.#resumed.set(scope.path, stash?.number ?? 0);
+    return fiber;
+  }
+
+  checkRecordable(edit: Edit): void {
+    if (this.#isStrict && "lost" in edit) this.refuse(edit.lost);
+  }
+
+  /** Fails the turn at its end, because a library would hand an exception to the model. */
+  refuse(cause: string | undefined): void {
+    if (cause) this.#error ??= new UsageError(`cannot save the actor's state: ${cause}`);
+  }
+
+  /** Throws `UsageError` if a change was lost, or would be lost in a replay. */
+  check(): void {
+    const [step] = this.#marked;
+    if (step) this.refuse(`a replay cannot repeat the change of step ${step}, which did not complete; return the change instead`);
+    if (this.#error) throw this.#error;
+  }
+}

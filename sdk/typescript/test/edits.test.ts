@@ -1,0 +1,133 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { setTimeout } from "node:timers/promises";
+import { inspect } from "node:util";
+
+import { PermanentError, actor, approval, fiber, race, sleep, step } from "../src/index.ts";
+import { Runner } from "../src/testing/index.ts";
+
+const init = () => ({
+  rows: [{ n: 0 }, { n: 1 }],
+  pages: [] as number[],
+  count: 0,
+  record: { a: 1, b: 2 } as Record<string, unknown>,
+  map: new Map([["a", { n: 0 }]]),
+  set: new Set([1]),
+  date: new Date(0),
+  buffer: Buffer.alloc(2),
+  bytes: new Uint8Array(2),
+});
+type State = ReturnType<typeof init>;
+type Scenario = (state: State) => Promise<unknown>;
+
+const PAGES = 3;
+const fetch = step("fetch", (page: number) => page);
+const inStep = (body: () => unknown, name = "change") => step(name, async () => void (await body()), { onCrash: "retry" })();
+
+/** Returns the state at the end of a turn, which with `replays` has restarted after every outcome. */
+async function outcome(scenario: Scenario, handler: "onMessage" | "run", replays: boolean): Promise<unknown> {
+  const run = async (state: State) => {
+    await scenario(state);
+    await approval("Continue?");
+    return inspect(state, { depth: null, maxArrayLength: null });
+  };
+  const runner = new Runner({ replayAlways: replays });
+  try {
+    const main = runner.start(actor("main", { init, onMessage: run, methods: { run } }));
+    main.send(null, { subject: handler });
+    await runner.advance("1m");
+    await main.approve();
+    await runner.settle();
+    const turn = main.turns.at(-1);
+    return turn?.error ?? turn?.result;
+  } finally {
+    runner.close();
+  }
+}
+
+function survives(title: string, scenario: Scenario): void {
+  test(`a replay keeps ${title}`, async () => {
+    for (const handler of ["onMessage", "run"] as const) {
+      const first = await outcome(scenario, handler, false);
+      assert.match(String(first), /^\{/);
+      assert.notEqual(first, inspect(init(), { depth: null }));
+      assert.equal(await outcome(scenario, handler, true), first);
+    }
+  });
+}
+
+survives("a step's change inside each kind of value", (state) =>
+  inStep(() => {
+    [state.count, state.buffer[1], state.bytes[0]] = [-0, 255, 7];
+    state.map.set("b", { n: 1 }).forEach((row) => row.n++);
+    state.set.add(2);
+    state.date.setFullYear(2000);
+    delete state.record.a;
+    Object.assign(state.record, { a: [new Date(1), Buffer.from("x"), new Map([[1n, undefined]])] });
+  }),
+);
+
+survives("the identity of objects that a step moves or shares", async (state) => {
+  const mine = state.rows[1] as { n: number };
+  await inStep(() => state.rows.unshift(...Array<{ n: number }>(2).fill({ n: 5 })));
+  mine.n = 9;
+  (state.rows[0] as { n: number }).n = 6;
+});
+
+survives("the changes of nested steps, parallel steps and the turn", async (state) => {
+  const add = (page: number) => inStep(() => state.pages.push(page) && inStep(() => state.pages.push(-page), "inner"), `add-${page}`);
+  await Promise.all([1, 2, 3].map((page) => add(page).then(() => state.count++)));
+  state.pages.sort();
+});
+
+survives("a change in a step's timer, and one that the turn makes while a step runs", async (state) => {
+  const slow = inStep(() => new Promise((resolve) => globalThis.setTimeout(() => resolve(state.pages.push(1)), 30)));
+  await setTimeout(10);
+  state.count++;
+  await slow;
+});
+
+const crawl = (body: (page: number) => Promise<unknown>, name = "pages", count = PAGES) =>
+  fiber(name, 0, async (pages) => {
+    for (let page = pages.state; page < count; page++) {
+      await body(page);
+      await pages.stash(page + 1);
+    }
+  });
+
+survives("the changes of steps that a stash drops", (state) => crawl((page) => inStep(() => state.pages.push(page))));
+
+survives("the changes of code that a stash skips", (state) => crawl(async (page) => ++state.count && state.pages.push(await fetch(page))));
+
+survives("the changes of nested fibers", (state) => crawl(() => crawl(async (page) => state.pages.push(await fetch(page)))));
+
+survives("the changes of parallel fibers", (state) =>
+  Promise.all(["a", "b"].map((key) => crawl((page) => fetch(page).then(() => (state.record[key] as number)++), key))),
+);
+
+survives("the changes of steps whose results overtake those of another fiber", (state) => {
+  const visit = (key: string, pause: number) => inStep(() => ((state.record[key] as number)++, setTimeout(pause)), `visit-${key}`);
+  return Promise.all([crawl(() => visit("a", 10)), visit("b", 200)]);
+});
+
+survives("the changes before a fiber's loop once", (state) =>
+  fiber("pages", [] as number[], async (pages) => {
+    state.count++;
+    state.pages.push(...pages.state);
+    for (let page = state.pages.length; page < PAGES; page++) {
+      state.pages.push(await fetch(page));
+      await pages.stash(state.pages);
+    }
+  }),
+);
+
+survives("the changes of a fiber whose edits are compacted", (state) => crawl(async (page) => state.pages.push((state.count = page)), "long", 120));
+
+test("a replay fails the turn if a step without a result has changed the state", async () => {
+  const failing: Scenario = (state) => inStep(() => ++state.count && Promise.reject(new PermanentError("no"))).catch(() => undefined);
+  const cancelled: Scenario = (state) => race([inStep(() => ++state.count && sleep("1h")), sleep("1s")]);
+  for (const scenario of [failing, cancelled]) {
+    assert.match(String(await outcome(scenario, "run", false)), /count: 1/);
+    assert.match(String(await outcome(scenario, "run", true)), /which did not complete/);
+  }
+});

@@ -1,18 +1,31 @@
-//! Handles [`DataCall`] requests (blocking).
+//! Handles [`DataCall`] requests.
 
 use std::io::{self, ErrorKind};
 
 use prism_objects::DigestMismatch;
-use prism_protocol::{ContentQuery, DataAnswer, DataCall, NodeError};
+use prism_protocol::{ContentQuery, DataAnswer, DataCall, NodeError, NodeFuture};
 use prism_types::{AgentId, FailureCause, JobId, Name, Reason, Rejection};
 
+use super::Service;
 use super::snapshot_transfer::read_part;
 use crate::offers::refresh_host_ports;
 use crate::outputs;
 use crate::session::WorkerShared;
 use crate::staging::{self, images, volumes};
 
-pub(super) fn respond(shared: &WorkerShared, call: DataCall) -> Result<DataAnswer, NodeError> {
+impl Service {
+    pub(super) fn data(&self, call: DataCall) -> NodeFuture<'_, DataAnswer> {
+        match call {
+            DataCall::ResolveImage { kind, name } => Box::pin(self.resolve_image(kind, name)),
+            DataCall::InstanceUsage(ids) => Box::pin(self.instance_usage(ids)),
+            DataCall::Retain(retained) => Box::pin(self.retain(retained)),
+            call => self.blocking(move |s| respond(s, call)),
+        }
+    }
+}
+
+/// Blocking.
+fn respond(shared: &WorkerShared, call: DataCall) -> Result<DataAnswer, NodeError> {
     let changes_offers = matches!(call, DataCall::RemoveImage(_) | DataCall::CreateVolume(..));
     let respond = execute(shared, call);
     if changes_offers {

@@ -1,6 +1,7 @@
-//! The node calls for built and uploaded images.
+//! The node calls for loaded, built and uploaded images.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 
 use prism_protocol::{NodeFuture, RedactedBytes};
 use prism_spec::ContentRange;
@@ -11,6 +12,28 @@ use super::{Service, rejection};
 use crate::staging::{self, built_images, images};
 
 impl Service {
+    pub(super) fn image_load(&self, path: String, name: Option<String>) -> NodeFuture<'_, String> {
+        self.blocking(move |s| {
+            let loaded = s
+                .files
+                .image_load(Path::new(&path), name.as_deref())
+                .map_err(rejection)?;
+            s.offers_changed.notify_one();
+            Ok(loaded)
+        })
+    }
+
+    pub(super) fn images(&self) -> NodeFuture<'_, Vec<String>> {
+        self.blocking(move |s| {
+            Ok(s.files
+                .images()
+                .map_err(rejection)?
+                .into_iter()
+                .chain(images::pulled(s))
+                .collect())
+        })
+    }
+
     pub(super) fn hold_image(&self, digest: String) -> NodeFuture<'_, Box<BuiltImage>> {
         self.blocking(move |s| {
             Ok(Box::new(

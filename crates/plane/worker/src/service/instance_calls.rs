@@ -1,12 +1,18 @@
-//! Serves pause, resume, usage, network and disk snapshot requests.
+//! Serves an instance's pause, resume, usage, network and disk requests.
 
 use std::time::Duration;
 
-use prism_protocol::{DiskSnapshotCall, InstanceAnswer, NodeError, not_found};
-use prism_types::{DiskSnapshot, EgressRule, InstanceId, Name, Reason, Rejection, RunId};
+use prism_protocol::{
+    DiskSnapshotCall, InstanceAnswer, InstanceCall, NodeError, NodeFuture, not_found,
+};
+use prism_spec::InstanceSpec;
+use prism_types::{
+    DesiredState, DiskSnapshot, EgressRule, InstanceId, Name, Reason, Rejection, RunId,
+};
 
+use super::run_state::{not_running_error, running_or_paused};
 use super::workloads::read_usage;
-use super::{Service, not_running_error, rejection, running_or_paused};
+use super::{Service, rejection};
 use crate::session::WorkerShared;
 
 /// The time between the two readings that give a CPU rate.
@@ -16,7 +22,43 @@ const PAUSE_WAIT: Duration = Duration::from_secs(60);
 const DISK_SNAPSHOTS_MAX: usize = 16;
 
 impl Service {
-    pub(super) async fn measure(&self, id: InstanceId) -> Result<InstanceAnswer, NodeError> {
+    pub(super) fn instance_call(
+        &self,
+        id: InstanceId,
+        call: InstanceCall,
+    ) -> NodeFuture<'_, InstanceAnswer> {
+        match call {
+            InstanceCall::SetPaused(paused) => Box::pin(self.set_paused(id, paused)),
+            InstanceCall::SetNetwork(rules) => self.blocking(move |s| set_network(s, id, &rules)),
+            InstanceCall::Usage => Box::pin(self.measure(id)),
+            InstanceCall::DiskSnapshots(call) => self
+                .blocking(move |s| disk_snapshots(s, id, call).map(InstanceAnswer::DiskSnapshots)),
+        }
+    }
+
+    pub(super) fn is_stopped(&self, sandbox: InstanceId) -> NodeFuture<'_, bool> {
+        self.blocking(move |s| {
+            let has_disk = |spec: &InstanceSpec| {
+                s.drivers
+                    .files(spec)
+                    .is_ok_and(|files| files.has_disk(sandbox))
+                    || crate::instances::moved::archive(s, sandbox).is_some()
+            };
+            match s
+                .table
+                .get(sandbox)
+                .filter(|record| record.desired != DesiredState::Deleted)
+            {
+                Some(record) if record.is_active() => Ok(false),
+                Some(record) if record.has_disk && has_disk(&record.spec) => Ok(true),
+                _ => Err(not_found(format!(
+                    "the files of sandbox {sandbox} are not on its node any more"
+                ))),
+            }
+        })
+    }
+
+    async fn measure(&self, id: InstanceId) -> Result<InstanceAnswer, NodeError> {
         let spec = running_or_paused(&self.shared, id)?.spec;
         let disk = self.blocking(move |s| {
             let files = s.drivers.files(&spec).ok();
@@ -38,11 +80,7 @@ impl Service {
         })
     }
 
-    pub(super) async fn set_paused(
-        &self,
-        id: InstanceId,
-        paused: bool,
-    ) -> Result<InstanceAnswer, NodeError> {
+    async fn set_paused(&self, id: InstanceId, paused: bool) -> Result<InstanceAnswer, NodeError> {
         let spec = running_or_paused(&self.shared, id)?.spec;
         self.shared.drivers.pausing(&spec).map_err(rejection)?;
         match tokio::time::timeout(PAUSE_WAIT, self.executor.set_paused(id, paused)).await {
@@ -56,7 +94,7 @@ impl Service {
 }
 
 /// Blocking. The record keeps the rules of the start, and the next start order brings the new ones.
-pub(super) fn set_network(
+fn set_network(
     shared: &WorkerShared,
     id: InstanceId,
     rules: &[EgressRule],
@@ -82,7 +120,7 @@ pub(super) fn set_network(
 }
 
 /// Returns the listed or affected snapshots. Blocking.
-pub(super) fn disk_snapshots(
+fn disk_snapshots(
     shared: &WorkerShared,
     id: InstanceId,
     call: DiskSnapshotCall,

@@ -5,14 +5,14 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use prism_protocol::{Chunk, LogOf, NodeError, Stream};
+use prism_protocol::{Chunk, LogOf, NodeError, Stream, not_found};
 use prism_types::{Backoff, Id, InstanceId, Reason, Rejection, RunId};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::changes::Watch;
 use super::followers::LogFollowers;
-use super::{Service, disk_error, not_found};
+use super::{Service, disk_error};
 use crate::instances::{ExecRecord, InstanceTable, MAIN_LOG};
 use crate::launch;
 use crate::lease::boot_now;

@@ -11,8 +11,9 @@ use prism_types::{Id, InstanceId, Millis, Name};
 use serde::{Deserialize, Serialize};
 
 use super::fork_snapshots::FORK_DIR;
+use super::run_state::{not_running_error, running_or_paused};
 use super::snapshot_bucket::{SnapshotBucket, bucket_error};
-use super::{disk_error, not_running_error, rejection, running_or_paused};
+use super::{disk_error, rejection};
 use crate::session::{WorkerShared, now};
 
 /// A snapshot's JSON metadata. Earlier versions write and read only `info`.

@@ -163,6 +163,8 @@ pub const PREFIX: &str = "/api/v1";
 pub const WARNING_HEADER: &str = "x-prism-warning";
 /// A request with this header gets it back with the URLs of all servers, separated by spaces.
 pub const SERVERS_HEADER: &str = "x-prism-servers";
+/// A request header that numbers a chunk of an exec's input, as `WRITER:SEQUENCE`.
+pub const INPUT_POSITION_HEADER: &str = "x-prism-input-position";
 /// Maximum size of an ordinary request body in bytes.
 pub const BODY_MAX: usize = 1 << 20;
 /// Maximum size of a submission or file upload in bytes.

@@ -166,6 +166,11 @@ pub(crate) const STDERR_OFFSET: Param = param(
 );
 pub(crate) const EXEC_EOF: Param =
     param("eof", ParamKind::Flag, "Close standard input after writing");
+pub(crate) const EXEC_RESENT: Param = param(
+    "resent",
+    ParamKind::Flag,
+    "Write only if the chunk that `x-prism-input-position` names has not arrived before",
+);
 pub(crate) const LIST: &[Param] = &[LIMIT, CURSOR, LABEL, NAMESPACE];
 pub(crate) const LIST_JOBS: &[Param] = &[
     LIMIT,

@@ -40,8 +40,8 @@ pub use message::{
     TaskPhase, ToControl, ToWorker, WorkerEnd, pair,
 };
 pub use node::{
-    BoxFuture, Chunk, ExecInfo, ExecRequest, FileEntry, FileKind, LogOf, NodeError, NodeRpc,
-    SnapshotInfo, Stream, not_found, too_old,
+    BoxFuture, Chunk, ExecInfo, ExecRequest, FileEntry, FileKind, InputPosition, LogOf, NodeError,
+    NodeRpc, SnapshotInfo, Stream, not_found, too_old,
 };
 pub use readings::{NodeFacts, Readings};
 pub use result_upload::{AttemptFiles, RelayedUpload, UploadPart};

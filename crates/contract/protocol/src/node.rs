@@ -204,3 +204,14 @@ pub fn too_old() -> NodeError {
         "the node runs an earlier version of prismd that does not support this operation; upgrade the node",
     )
 }
+
+/// Identifies a chunk of an exec's input, so that the node delivers it only once.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct InputPosition {
+    /// A random name of the sender. Several senders can be attached to one exec.
+    pub writer: String,
+    /// Counts the sender's chunks. It sends the next one only after this one was acknowledged.
+    pub sequence: u64,
+    /// Whether an earlier attempt to send this chunk may have arrived.
+    pub is_resent: bool,
+}

@@ -19,6 +19,7 @@ use crate::staging::generations;
 mod changes;
 pub(crate) mod data;
 mod exec_calls;
+mod exec_input;
 mod exec_start;
 mod file_calls;
 pub(crate) mod followers;
@@ -36,6 +37,7 @@ mod snapshot_transfer;
 mod snapshots;
 mod workloads;
 
+use exec_input::InputChunk;
 pub(crate) use exec_start::exec_command;
 pub(crate) use fork_snapshots::sweep_forks;
 pub(crate) use run_state::running;
@@ -138,7 +140,8 @@ impl NodeRpc for Service {
             ExecInfo { sandbox, exec, wait } => self.exec_info(sandbox, exec, wait),
             EnterTask { task, point } => self.blocking(move |s| entered_tasks::enter(s, task, point)),
             Execs { sandbox } => self.execs(sandbox),
-            ExecInput { sandbox, exec, data, eof } => self.exec_input(sandbox, exec, data, eof),
+            ExecInput { sandbox, exec, data, eof, position } =>
+                self.exec_input(sandbox, InputChunk { exec, data, eof, position }),
             ExecSignal { sandbox, exec, signal } => self.exec_signal(sandbox, exec, signal),
             ExecResize { sandbox, exec, rows, columns } => self.exec_resize(sandbox, exec, rows, columns),
             Output { of, stream, offset, max, wait } => self.read_output(of, stream, offset, max, wait),

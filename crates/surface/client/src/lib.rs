@@ -23,7 +23,7 @@ mod transport;
 pub use channel::Channel;
 pub use error::ClientError;
 pub use events::{Events, EventsQuery};
-pub use exec::{ExecOutput, ExecStream, Execs, exit_status};
+pub use exec::{ExecOutput, ExecStream, Execs, InputState, InputWriter, exit_status};
 pub use file_system::FileSystem;
 pub use legacy::notes::{ViewNotes, message_beam};
 pub use legacy::with_candidate_causes;

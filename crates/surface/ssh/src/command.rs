@@ -3,10 +3,11 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use bytes::Bytes;
 use prism_api::{ExecBody, ExitView, Stream};
-use prism_client::{ClientError, ExecOutput, ExecStream, Execs, ViewNotes};
-use prism_types::{MessageMarker, Reason, RunNote};
+use prism_client::{
+    ClientError, ExecOutput, ExecStream, Execs, InputState, InputWriter, ViewNotes,
+};
+use prism_types::{MessageMarker, RunNote};
 use russh::{ChannelMsg, ChannelReadHalf, Sig};
 
 use crate::connection::Connection;
@@ -112,33 +113,21 @@ impl RemoteCommand {
     /// Returns only if input was lost. Sends EOF only when the client does, so that the command
     /// cannot mistake partial input for complete input.
     async fn copy_input(&self, mut input: ChannelReadHalf) -> ClientError {
-        let mut is_open = true;
+        let (mut writer, mut state) = (self.execs.input_writer(&self.id), InputState::Open);
         while let Some(message) = input.wait().await {
             let sent = match message {
-                ChannelMsg::Data { data } if is_open => self.send(&data).await,
+                _ if state == InputState::Closed => continue,
+                ChannelMsg::Data { data } => write_in_chunks(&mut writer, &data).await,
                 // Like sshd, leave a terminal open.
-                ChannelMsg::Eof if is_open && !self.has_terminal => {
-                    self.execs.feed(&self.id, &[], true).await
-                }
+                ChannelMsg::Eof if !self.has_terminal => writer.write(&[], true).await,
                 _ => continue,
             };
-            let Err(error) = sent else { continue };
-            match error.reason() {
-                // On a terminal, the user can see which input arrived.
-                _ if self.has_terminal => {}
-                // The command exited or closed its input. Its status reports the outcome.
-                Some(Reason::Invalid | Reason::WrongState | Reason::NotFound) => is_open = false,
-                _ => return error,
-            }
+            state = match sent {
+                Ok(state) => state,
+                Err(error) => return error,
+            };
         }
         std::future::pending().await
-    }
-
-    async fn send(&self, data: &Bytes) -> Result<(), ClientError> {
-        for chunk in data.chunks(INPUT_CHUNK_BYTES) {
-            self.execs.feed(&self.id, chunk, false).await?;
-        }
-        Ok(())
     }
 
     /// Forwards signals and window changes. SSH has no way to report that one failed.
@@ -169,6 +158,15 @@ impl RemoteCommand {
             let _ = self.execs.signal(&self.id, signal).await;
         }
     }
+}
+
+async fn write_in_chunks(writer: &mut InputWriter, data: &[u8]) -> Result<InputState, ClientError> {
+    for chunk in data.chunks(INPUT_CHUNK_BYTES) {
+        if writer.write(chunk, false).await? == InputState::Closed {
+            return Ok(InputState::Closed);
+        }
+    }
+    Ok(InputState::Open)
 }
 
 fn signal_name(signal: Sig) -> String {

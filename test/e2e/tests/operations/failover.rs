@@ -49,3 +49,21 @@ done
 soon on laptop sandbox rm box"#
     ));
 }
+
+#[test]
+#[long]
+#[needs(ssh)]
+fn input_arrives_exactly_once_across_a_failover() {
+    run(&format!(
+        "{CLUSTER}{}",
+        r#"for node in s1 s2; do on laptop node cordon $node; done; on laptop sandbox create --name box
+lines() { for n in $(seq 200); do echo $n; sleep 0.05; done; }
+lines | on laptop exec -i box -- cat > exec.out & exec=$!
+lines | on laptop ssh box -- cat > ssh.out & ssh=$!
+for name in exec ssh; do soon test -s $name.out; done
+kill -STOP ${pid[s1]}
+wait $exec; wait $ssh; kill -CONT ${pid[s1]}
+for name in exec ssh; do same "$(< $name.out)" "$(seq 200)"; done
+soon on laptop sandbox rm box"#
+    ));
+}

@@ -6,7 +6,8 @@ use prism_types::{Noun, Verb};
 use super::workload_instances::INSTANCE;
 use crate::route::{Param, ParamKind, lines};
 use crate::row::{
-    EXEC_EOF, EXEC_STREAM, STDERR_OFFSET, STDOUT_OFFSET, WAIT, WITHIN, delete, get, param, post,
+    EXEC_EOF, EXEC_RESENT, EXEC_STREAM, STDERR_OFFSET, STDOUT_OFFSET, WAIT, WITHIN, delete, get,
+    param, post,
 };
 use crate::{
     ChannelOpen, ChannelTaken, ChannelView, ExecBody, ExecEvent, ExecView, Replay, Role,
@@ -85,7 +86,7 @@ declare_routes! {
     /// Write to the standard input of an exec in an agent
     AgentExecInput(Untyped) =
         post("/api/v1/agents/{name}/execs/{exec}/input", Noun::Agents)
-        .query(&[WITHIN, RUN, EXEC_EOF])
+        .query(&[WITHIN, RUN, EXEC_EOF, EXEC_RESENT])
         .stream_input();
 
     /// Send a signal to an exec in an agent
@@ -151,7 +152,7 @@ declare_routes! {
     /// Write to the standard input of an exec in a task
     TaskExecInput(Untyped) =
         post("/api/v1/jobs/{id}/execs/{exec}/input", Noun::Jobs)
-        .query(&[WITHIN, TASK, ATTEMPT, EXEC_EOF])
+        .query(&[WITHIN, TASK, ATTEMPT, EXEC_EOF, EXEC_RESENT])
         .stream_input();
 
     /// Send a signal to an exec in a task

@@ -5,7 +5,7 @@ use prism_types::{Noun, Verb};
 use crate::route::{Param, ParamKind, Payload, json, lines};
 use crate::row::{
     ACCESS_TOKEN, CREATED_AFTER, CREATED_BEFORE, CURSOR, EXEC_ACTIVE, EXEC_EOF, EXEC_PID,
-    EXEC_STREAM, EXEC_TAG, FOLLOW, LABEL, LAST_EVENT, LIMIT, NAMESPACE, OFFSET, ORDER,
+    EXEC_RESENT, EXEC_STREAM, EXEC_TAG, FOLLOW, LABEL, LAST_EVENT, LIMIT, NAMESPACE, OFFSET, ORDER,
     OUTPUT_FORMAT, PATH, STDERR_OFFSET, STDOUT_OFFSET, STREAM, TAIL_BYTES, WITHIN, delete, get,
     param, post, put,
 };
@@ -149,7 +149,7 @@ declare_routes! {
 
     /// Write to an exec's standard input
     ExecInput(Untyped) = post("/api/v1/sandboxes/{id}/execs/{exec}/input", Noun::Sandboxes)
-        .query(&[WITHIN, EXEC_EOF])
+        .query(&[WITHIN, EXEC_EOF, EXEC_RESENT])
         .stream_input();
 
     /// Send a signal to an exec

@@ -5,8 +5,9 @@ use prism_types::Noun;
 
 use crate::route::{Param, ParamKind, lines};
 use crate::row::{
-    ACCESS_TOKEN, CURSOR, EXEC_EOF, EXEC_STREAM, FOLLOW, LAST_EVENT, LIMIT, OFFSET, OUTPUT_FORMAT,
-    STDERR_OFFSET, STDOUT_OFFSET, STREAM, TAIL_BYTES, WAIT, WITHIN, get, param, post,
+    ACCESS_TOKEN, CURSOR, EXEC_EOF, EXEC_RESENT, EXEC_STREAM, FOLLOW, LAST_EVENT, LIMIT, OFFSET,
+    OUTPUT_FORMAT, STDERR_OFFSET, STDOUT_OFFSET, STREAM, TAIL_BYTES, WAIT, WITHIN, get, param,
+    post,
 };
 use crate::{
     ExecBody, ExecEvent, ExecView, InstanceView, Page, Replay, Role, SignalBody, TtySize, Untyped,
@@ -83,7 +84,7 @@ declare_routes! {
     /// Write to an exec's standard input
     WorkloadExecInput(Untyped) =
         post("/api/v1/workloads/{name}/execs/{exec}/input", Noun::Workloads)
-        .query(&[WITHIN, INSTANCE, EXEC_EOF])
+        .query(&[WITHIN, INSTANCE, EXEC_EOF, EXEC_RESENT])
         .stream_input();
 
     /// Send a signal to an exec

@@ -31,8 +31,15 @@ node_calls! {
         since OLDEST;
     /// Lists a sandbox's execs, oldest first.
     Execs { sandbox: InstanceId } -> Vec<crate::ExecInfo>, since OLDEST;
-    /// Writes to standard input; `eof` closes it.
-    ExecInput { sandbox: InstanceId, exec: String, data: Bytes, eof: bool } -> (), since OLDEST;
+    /// Writes to standard input; `eof` closes it. A node without data format 5 ignores `position`.
+    ExecInput {
+        sandbox: InstanceId,
+        exec: String,
+        data: Bytes,
+        eof: bool,
+        #[serde(default, with = "prism_types::named::only")]
+        position: Option<Box<crate::InputPosition>>
+    } -> (), since OLDEST;
     /// Sends a signal.
     ExecSignal { sandbox: InstanceId, exec: String, signal: i32 } -> (), since OLDEST;
     /// Changes the size of the terminal.

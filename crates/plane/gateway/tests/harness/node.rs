@@ -308,7 +308,7 @@ impl NodeRpc for FakeNode {
             Exec { sandbox, exec } => async move { self.start(sandbox, exec) },
             ExecInfo { sandbox, exec, wait } => self.exec_info(sandbox, exec, wait),
             Execs { sandbox } => self.execs(sandbox),
-            ExecInput { sandbox, exec, data, eof } => self.exec_input(sandbox, exec, data, eof),
+            ExecInput { sandbox, exec, data, eof, .. } => self.exec_input(sandbox, exec, data, eof),
             ExecSignal { sandbox, exec, signal } => self.exec_signal(sandbox, exec, signal),
             EnterTask { .. } => ready_future(Ok(())),
             ExecResize { .. } => ready_future(Ok(())),

@@ -54,6 +54,7 @@ async fn check_exec_calls(node: &RemoteNode, sandbox: InstanceId) {
         exec: "i".into(),
         data,
         eof: true,
+        position: None,
     };
     let error = node.call(call).await.unwrap_err();
     assert_eq!(

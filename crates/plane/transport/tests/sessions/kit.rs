@@ -57,7 +57,7 @@ impl NodeRpc for Echo {
             Exec { sandbox, exec } => self.exec(sandbox, exec),
             ExecInfo { sandbox, exec, wait } => self.exec_info(sandbox, exec, wait),
             Execs { sandbox } => respond(vec![info(sandbox.to_string())]),
-            ExecInput { sandbox, exec, data, eof } => self.exec_input(sandbox, exec, data, eof),
+            ExecInput { sandbox, exec, data, eof, .. } => self.exec_input(sandbox, exec, data, eof),
             ExecSignal { signal, .. } => async move { Err(not_found(format!("signal {signal}"))) },
             ExecResize { rows, columns, .. } =>
                 async move { Err(not_found(format!("{rows} x {columns}"))) },

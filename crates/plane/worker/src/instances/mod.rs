@@ -8,6 +8,7 @@ mod execs;
 mod executor;
 mod fetch;
 mod handle;
+pub(crate) mod input_ledger;
 mod instrument;
 mod members;
 mod monitor;

@@ -1,21 +1,15 @@
-//! Serves the status, input, signals and terminal size of execs that have started.
+//! Serves the status, signals and terminal size of execs that have started.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use bytes::Bytes;
 use prism_driver::ExecFacet;
 use prism_protocol::{ExecInfo, NodeError, NodeFuture, not_found};
-use prism_runtime::RuntimeError;
 use prism_types::InstanceId;
 
 use super::run_state::{not_running_error, reject_paused};
 use super::{Service, rejection};
 use crate::instances::ExecRecord;
 use crate::session::WorkerShared;
-
-/// How long input waits for a slow reader before the client has to resend it.
-const INPUT_TIMEOUT: Duration = Duration::from_secs(10);
-const INPUT_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 impl Service {
     pub(super) fn exec_info(
@@ -46,31 +40,6 @@ impl Service {
         let found =
             found.ok_or_else(|| not_found(format!("there is no sandbox {sandbox} on this node")));
         Box::pin(async move { Ok(found?.iter().map(ExecRecord::info).collect()) })
-    }
-
-    pub(super) fn exec_input(
-        &self,
-        sandbox: InstanceId,
-        exec: String,
-        data: Bytes,
-        eof: bool,
-    ) -> NodeFuture<'_, ()> {
-        Box::pin(async move {
-            let deadline = Instant::now() + INPUT_TIMEOUT;
-            loop {
-                let (exec, data) = (exec.clone(), data.clone());
-                let result = self.blocking(move |s| {
-                    Ok(exec_facet(s, sandbox, &exec)?.input(sandbox, &exec, &data, eof))
-                });
-                match result.await? {
-                    // The program has not read the earlier input yet.
-                    Err(RuntimeError::Busy(_)) if Instant::now() < deadline => {
-                        tokio::time::sleep(INPUT_POLL_INTERVAL).await;
-                    }
-                    result => return result.map_err(rejection),
-                }
-            }
-        })
     }
 
     pub(super) fn exec_signal(

@@ -8,6 +8,7 @@ mod channels;
 mod data_tasks_freeze;
 mod disk;
 mod facts;
+mod input_ledger;
 mod instances_agents_commands;
 mod instances_probes;
 mod instances_table;

@@ -1,19 +1,18 @@
 //! Runs commands in running work.
 
+mod input;
 mod stream;
 
 use std::time::Duration;
 
-use prism_api::{ExecBody, ExecView, ExitView, SignalBody, TtySize, routes};
-use prism_types::{InstanceId, Outcome, Reason};
+use prism_api::{ApiRequest, ExecBody, ExecView, ExitView, SignalBody, TtySize, Untyped, routes};
+use prism_types::{InstanceId, Reason};
 
 use crate::transport::fresh_key;
 use crate::{Client, Result, Target};
 
+pub use input::{InputState, InputWriter};
 pub use stream::{ExecOutput, ExecStream};
-
-/// Delay before resending input that a slow program could not accept.
-const INPUT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// API calls for the execs of one [`Target`]. Each fails if the server refuses the request
 /// or is unreachable.
@@ -92,33 +91,24 @@ impl Execs {
     /// Writes to standard input; `eof` closes it. Not retried after a lost connection, because the
     /// program may have received the bytes.
     pub async fn input(&self, exec: &str, data: impl Into<Vec<u8>>, eof: bool) -> Result<()> {
-        let request = self
-            .target
-            .request([
-                routes::ExecInput,
-                routes::WorkloadExecInput,
-                routes::AgentExecInput,
-                routes::TaskExecInput,
-            ])
-            .at(exec)
-            .flag("eof", eof);
-        self.client.call(request.bytes(data.into())).await
+        self.client
+            .call(self.input_request(exec, data.into(), eof))
+            .await
     }
 
-    /// Like [`Self::input`], but retries until the program has read enough to accept the data.
-    pub async fn feed(&self, exec: &str, data: &[u8], eof: bool) -> Result<()> {
-        loop {
-            match self.input(exec, data, eof).await {
-                // EOF alone is idempotent.
-                Err(e)
-                    if e.is_retryable()
-                        && (data.is_empty() || e.outcome() == Outcome::NotApplied) =>
-                {
-                    tokio::time::sleep(INPUT_RETRY_DELAY).await;
-                }
-                result => return result,
-            }
-        }
+    fn input_request(&self, exec: &str, data: Vec<u8>, eof: bool) -> ApiRequest<Untyped, ()> {
+        let request = self.target.request([
+            routes::ExecInput,
+            routes::WorkloadExecInput,
+            routes::AgentExecInput,
+            routes::TaskExecInput,
+        ]);
+        request.at(exec).flag("eof", eof).bytes(data)
+    }
+
+    /// Returns a writer for a stream of input, which survives lost connections.
+    pub fn input_writer(&self, exec: &str) -> InputWriter {
+        InputWriter::new(self.clone(), exec)
     }
 
     /// Sends a signal, such as `TERM`, `SIGTERM` or `15`.

@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::http::Response;
-use prism_api::{SignalBody, TtySize};
-use prism_protocol::rpc;
-use prism_types::Reason;
+use prism_api::{INPUT_POSITION_HEADER, SignalBody, TtySize};
+use prism_protocol::{InputPosition, rpc};
+use prism_state::{DataFormat, State};
+use prism_types::{NodeId, Reason};
 
 use super::{legacy, locate_instance};
 use crate::app::App;
@@ -15,10 +16,53 @@ use crate::handler::api_request::ApiRequest;
 use crate::handler::direct::upload::NodeUpload;
 use crate::handler::response;
 
+const WRITER_BYTES_MAX: usize = 64;
+
+fn input_position(request: &ApiRequest) -> ApiResult<Option<InputPosition>> {
+    let is_resent = request.query.flag("resent");
+    let header = request.headers.get(INPUT_POSITION_HEADER);
+    if header.is_none() && !is_resent {
+        return Ok(None);
+    }
+    let parse = || {
+        let (writer, sequence) = header?.to_str().ok()?.split_once(':')?;
+        let position = InputPosition {
+            writer: writer.to_owned(),
+            sequence: sequence.parse().ok()?,
+            is_resent,
+        };
+        (1..=WRITER_BYTES_MAX)
+            .contains(&writer.len())
+            .then_some(position)
+    };
+    parse().map(Some).ok_or_else(|| {
+        ApiError::invalid(format!(
+            "the {INPUT_POSITION_HEADER} header must be WRITER:SEQUENCE, a name of up to {WRITER_BYTES_MAX} characters and a number"
+        ))
+        .detail("field", INPUT_POSITION_HEADER)
+    })
+}
+
+/// An older node would deliver a resent chunk twice.
+fn recognises_resent_input(state: &State, node: NodeId) -> bool {
+    let format = state.node(node).map(|it| it.record().facts.data_format);
+    format.is_some_and(|it| DataFormat::from_reported(it) >= DataFormat::Turns)
+}
+
 pub(crate) async fn input(app: &Arc<App>, api_request: ApiRequest) -> ApiResult<Response<Body>> {
     let place = locate_instance(app, &api_request, false).await?;
     let exec = api_request.param("exec")?.to_owned();
     let eof = api_request.query.flag("eof");
+    let position = input_position(&api_request)?.map(Box::new);
+    if position.as_ref().is_some_and(|it| it.is_resent)
+        && !app
+            .control
+            .read(|s| recognises_resent_input(s, place.on))
+            .await
+    {
+        let why = "the exec's node is too old to recognise resent input; upgrade it";
+        return Err(ApiError::new(Reason::Unsupported, why));
+    }
     let upload = NodeUpload::new(app, &api_request, &place.node, false).await?;
     upload
         .node
@@ -27,6 +71,7 @@ pub(crate) async fn input(app: &Arc<App>, api_request: ApiRequest) -> ApiResult<
             exec,
             data: upload.data,
             eof,
+            position,
         })
         .await
         .map_err(|why| legacy::with_exec_label(why, place.id))?;

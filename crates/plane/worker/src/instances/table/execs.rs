@@ -1,16 +1,19 @@
 //! The exec records of the instance table.
 
 use std::io;
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use prism_protocol::{ExecInfo, ExecRequest};
 use prism_types::{InstanceId, RunReport, StopCause, TimeMs};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
 use super::{InstanceTable, JournalRecord, TableState};
+use crate::instances::input_ledger::InputLedger;
 
 /// The stored state of an exec.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct ExecRecord {
     /// The original request.
     pub(crate) request: ExecRequest,
@@ -23,6 +26,9 @@ pub(crate) struct ExecRecord {
     /// The PID of a login command inside its sandbox.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) pid: Option<u32>,
+    /// Locked while a chunk is written.
+    #[serde(skip)]
+    pub(crate) input: Arc<Mutex<InputLedger>>,
 }
 
 impl ExecRecord {
@@ -114,6 +120,7 @@ impl InstanceTable {
             started: None,
             report: None,
             pid: None,
+            input: Arc::new(Mutex::new(InputLedger::of_new_exec())),
         };
         let mut state = self.lock();
         let Some(sandbox) = state.instances.get(&id) else {

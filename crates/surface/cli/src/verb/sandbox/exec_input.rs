@@ -5,7 +5,7 @@ use std::io::{self, Read};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use prism_client::{ClientError, Execs};
+use prism_client::{ClientError, Execs, InputState};
 use prism_types::{Fault, Outcome, Reason};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
@@ -45,7 +45,7 @@ impl InputForwarder<'_> {
     /// `interrupted` when Ctrl-C is typed.
     pub(super) async fn input(&self, is_lost: &Cell<bool>, interrupted: &Cell<bool>) -> Failure {
         if self.stdin {
-            let mut chunks = read_ahead();
+            let (mut chunks, mut writer) = (read_ahead(), self.execs.input_writer(&self.exec));
             loop {
                 let chunk = match chunks.recv().await.transpose() {
                     Ok(chunk) => chunk,
@@ -54,7 +54,7 @@ impl InputForwarder<'_> {
                     Err(error) => {
                         is_lost.set(true);
                         let why = format!("cannot read standard input: {error}");
-                        return self.input_lost(Exit::Failure, Fault::File, &why).await;
+                        return self.input_lost(Failure::failed(Fault::File, why)).await;
                     }
                 };
                 let last = chunk.is_none();
@@ -65,23 +65,13 @@ impl InputForwarder<'_> {
                 if self.tty && chunk.as_ref().is_some_and(|keys| keys.contains(&CTRL_C)) {
                     interrupted.set(true);
                 }
-                match self
-                    .execs
-                    .feed(&self.exec, &chunk.unwrap_or_default(), last)
-                    .await
-                {
-                    // On a terminal, the user can see which input arrived.
-                    Err(e) if e.outcome() == Outcome::Unknown && !self.tty => {
+                match writer.write(&chunk.unwrap_or_default(), last).await {
+                    Ok(InputState::Open) if !last => {}
+                    Ok(_) => break,
+                    Err(error) => {
                         is_lost.set(true);
-                        let why = "the connection to the server was lost, and only part of the input arrived";
-                        return self
-                            .input_lost(Exit::Unreachable, Fault::ResponseLost, why)
-                            .await;
+                        return self.input_lost(undelivered_input(error)).await;
                     }
-                    // The command exited or closed its input. Its exit status reports the outcome.
-                    Err(e) if e.outcome() != Outcome::Unknown => break,
-                    _ if last => break,
-                    _ => {}
                 }
             }
         }
@@ -90,13 +80,21 @@ impl InputForwarder<'_> {
 
     /// Handles input that may be incomplete. Sends no EOF, so that the command cannot mistake
     /// partial input for complete input.
-    async fn input_lost(&self, exit: Exit, fault: Fault, why: &str) -> Failure {
-        let state = match self.owns_command && self.send("TERM").await.is_ok() {
-            true => "the command was sent SIGTERM",
-            false => "the command is still waiting for the rest",
+    async fn input_lost(&self, failure: Failure) -> Failure {
+        let signal = self.stop_signal();
+        let state = match self.owns_command && self.send(signal).await.is_ok() {
+            true => format!("the command was sent SIG{signal}"),
+            false => "the command is still waiting for the rest".to_owned(),
         };
+        let message = format!("{}; {state}", failure.message());
+        failure
+            .with_message(message)
+            .next(self.target.list_commands())
+    }
 
-        Failure::new(exit, fault, format!("{why}; {state}")).next(self.target.list_commands())
+    /// An interactive shell ignores SIGTERM.
+    fn stop_signal(&self) -> &'static str {
+        if self.tty { "HUP" } else { "TERM" }
     }
 
     /// Sends a signal. Succeeds if the command has already exited.
@@ -117,7 +115,7 @@ impl InputForwarder<'_> {
         if !self.owns_command {
             return;
         }
-        let signal = if self.tty { "HUP" } else { "TERM" };
+        let signal = self.stop_signal();
         let sent = tokio::time::timeout(KILL_WINDOW, self.send(signal)).await;
         if !self.tty || !matches!(sent, Ok(Ok(()))) {
             return;
@@ -221,6 +219,14 @@ impl InputForwarder<'_> {
             }
         }
     }
+}
+
+fn undelivered_input(error: ClientError) -> Failure {
+    if error.outcome() != Outcome::Unknown {
+        return error.into();
+    }
+    let why = "the connection to the server was lost, and only part of the input arrived";
+    Failure::new(Exit::Unreachable, Fault::ResponseLost, why)
 }
 
 /// Reads standard input on a dedicated thread, because reads block. The thread exits with the process.

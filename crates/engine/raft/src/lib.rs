@@ -7,7 +7,6 @@
 
 mod cluster;
 mod command;
-mod commit_floor;
 mod config;
 mod disk;
 mod error;
@@ -22,6 +21,7 @@ mod offline_store;
 mod peers;
 mod queue;
 mod raft;
+mod revert_guard;
 mod serve;
 mod snapshot;
 mod store;

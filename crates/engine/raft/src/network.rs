@@ -21,11 +21,11 @@ use prism_types::ConditionKind;
 use tokio::io::AsyncReadExt;
 use tokio::sync::{mpsc, oneshot};
 
-use crate::commit_floor::CommitFloor;
 use crate::exchange::{self, Hello, RaftRequest, RaftResponse, SnapshotChunk, VERSION};
 use crate::idle_streams::IdleStreams;
 use crate::peers::{Dial, PeerStream};
 use crate::raft::{SnapshotMeta, Types, Vote};
+use crate::revert_guard::RevertGuard;
 use crate::snapshot::SnapshotFile;
 
 /// Timeout for connecting to a peer.
@@ -48,7 +48,7 @@ pub(crate) struct Network {
     /// `None` for a single-node store, where all calls fail.
     pub(crate) dial: Option<Arc<dyn Dial>>,
     pub(crate) idle: IdleStreams,
-    pub(crate) floor: CommitFloor,
+    pub(crate) guard: Arc<RevertGuard>,
     /// The last error of each address. openraft's own report of every attempt is not logged.
     pub(crate) errors: Arc<ConditionSet>,
 }
@@ -63,31 +63,34 @@ struct Call {
 /// The client for one other server.
 #[derive(Debug)]
 pub(crate) struct PeerClient {
-    me: u64,
+    network: Network,
     target: u64,
     calls: mpsc::Sender<Call>,
-    floor: CommitFloor,
 }
 
 impl RaftNetworkFactory<Types> for Network {
     type Network = PeerClient;
 
     async fn new_client(&mut self, target: u64, node: &BasicNode) -> PeerClient {
+        self.client(target, node.addr.clone())
+    }
+}
+
+impl Network {
+    pub(crate) fn client(&self, target: u64, address: String) -> PeerClient {
         let (calls, inbox) = mpsc::channel(1);
-        let (me, address) = (self.me, node.addr.clone());
         if let Some(dial) = self.dial.clone() {
             let hello = Hello {
                 version: VERSION,
-                from: me,
+                from: self.me,
                 to: target,
             };
             prism_spawn::task(run_connection(dial, self.clone(), address, hello, inbox));
         }
         PeerClient {
-            me,
+            network: self.clone(),
             target,
             calls,
-            floor: self.floor.clone(),
         }
     }
 }
@@ -168,13 +171,25 @@ async fn round_trip(
 }
 
 impl PeerClient {
+    /// Like [`Self::send`], but asks for no vote that this server would refuse itself.
     async fn call(&self, request: &RaftRequest) -> io::Result<RaftResponse> {
-        let no_transport = || io::Error::other("this server has no transport to other servers");
-        if let RaftRequest::Vote(own) | RaftRequest::PreVote(own) = request
-            && self.floor.excludes(own)
-        {
-            return Err(io::Error::other("this server lacks committed entries"));
+        let guard = &self.network.guard;
+        match request {
+            RaftRequest::Append(append) => guard.observe(append),
+            RaftRequest::Vote(own) | RaftRequest::PreVote(own) => {
+                if guard.missing_entry(own, &self.network).await.is_some() {
+                    return Err(io::Error::other(
+                        "this server lacks entries that others have",
+                    ));
+                }
+            }
+            RaftRequest::Transfer(_) | RaftRequest::Snapshot(_) => {}
         }
+        self.send(request).await
+    }
+
+    pub(crate) async fn send(&self, request: &RaftRequest) -> io::Result<RaftResponse> {
+        let no_transport = || io::Error::other("this server has no transport to other servers");
         let (responder, receiver) = oneshot::channel();
         let message = exchange::encode(request)?;
         let timeout = match request {
@@ -206,7 +221,7 @@ impl PeerClient {
             Ok(Err(why)) => Err(Unreachable::from_string(why).into()),
             Err(_) => Err(Timeout {
                 action: kind,
-                id: self.me,
+                id: self.network.me,
                 target: self.target,
                 timeout: limit,
             }

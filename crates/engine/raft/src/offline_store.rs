@@ -197,6 +197,8 @@ impl OfflineStore {
     /// Fails if the log cannot be written. A disk failure exits the process.
     pub fn recover(mut self, batch: Batch) -> BoxFuture<'static, Result<(), OpenError>> {
         Box::pin(async move {
+            // Recovery gives up the committed entries that this server lacks.
+            let _usually_missing = std::fs::remove_file(self.path.join(disk::FLOOR_FILE));
             let term = self.term() + 1;
             let leader = LeaderId::new(term, self.server);
             let fence = self.opened.machine.table.status(false).fence;

@@ -81,7 +81,7 @@ pub(crate) fn config(election_timeout_ms: u64) -> Arc<openraft::Config> {
         election_timeout_max: election_timeout_ms,
         enable_pre_vote: Some(true),
         // A server that lost entries, for example to a disk snapshot, gets them again. Otherwise it
-        // would keep its vote and never store anything. `commit_floor` guards the time in between.
+        // would keep its vote and never store anything. `revert_guard` guards the time in between.
         allow_log_reversion: Some(true),
         // A leader that lost entries would reuse their IDs in its old term, and its followers would
         // take the new entries for the ones they have. An election compares the logs first.

@@ -10,10 +10,10 @@ use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::{AppendEntriesResponse, VoteResponse};
 
 use crate::cluster::LeaderContact;
-use crate::commit_floor::CommitFloor;
 use crate::exchange::{
     self, Hello, RaftRequest, RaftResponse, SnapshotChunk, VERSION, VERSION_MIN,
 };
+use crate::network::Network;
 use crate::peers::PeerStream;
 use crate::raft::{Raft, Types};
 use crate::snapshot::SnapshotFile;
@@ -39,7 +39,7 @@ pub(crate) struct RaftHandler<'a> {
     pub(crate) server_id: u64,
     pub(crate) dir: &'a Path,
     pub(crate) leader_contact: &'a LeaderContact,
-    pub(crate) floor: &'a CommitFloor,
+    pub(crate) network: &'a Network,
 }
 
 /// Handles requests until the peer closes the stream.
@@ -92,16 +92,10 @@ pub(crate) async fn answer(
 ) -> RaftResponse {
     let raft = handler.raft;
     let reject = |reason: &dyn ToString| RaftResponse::No(reason.to_string());
-    if let RaftRequest::Append(request) = &rpc {
-        handler.floor.raise(request.leader_commit);
+    if let Some(refusal) = check_for_lost_entries(handler, &rpc).await {
+        return refusal;
     }
     match rpc {
-        RaftRequest::Vote(request) | RaftRequest::PreVote(request)
-            if handler.floor.excludes(&request) =>
-        {
-            let vote = raft.server_metrics().borrow_watched().vote;
-            RaftResponse::Vote(VoteResponse::new(vote, None, false))
-        }
         RaftRequest::Append(request) => match raft.append_entries(request).await {
             Ok(answer) => {
                 if !matches!(answer, AppendEntriesResponse::HigherVote(_)) {
@@ -131,6 +125,30 @@ pub(crate) async fn answer(
             result.unwrap_or_else(|reason| reject(&reason))
         }
     }
+}
+
+/// The response, if [`crate::revert_guard`] refuses the request.
+async fn check_for_lost_entries(
+    handler: RaftHandler<'_>,
+    rpc: &RaftRequest,
+) -> Option<RaftResponse> {
+    let guard = &handler.network.guard;
+    match rpc {
+        RaftRequest::Vote(candidate) | RaftRequest::PreVote(candidate) => {
+            guard.missing_entry(candidate, handler.network).await?;
+            let vote = handler.raft.server_metrics().borrow_watched().vote;
+            let refusal = VoteResponse::new(vote, guard.newest_entry(), false);
+            return Some(RaftResponse::Vote(refusal));
+        }
+        RaftRequest::Append(append) => {
+            guard.observe(append);
+            guard.check_history(append);
+        }
+        RaftRequest::Transfer(_) | RaftRequest::Snapshot(_) => {}
+    }
+    guard
+        .divergence()
+        .map(|why| RaftResponse::No(why.to_owned()))
 }
 
 async fn receive_chunk(

@@ -24,6 +24,7 @@ use crate::network::Network;
 use crate::peers::{PeerStream, RaftStatus};
 use crate::queue::{self, Job};
 use crate::raft::{self, Membership, Raft};
+use crate::revert_guard::RevertGuard;
 use crate::snapshot::{self, Snapshots};
 use crate::{Config, OpenError, cluster, serve};
 
@@ -85,7 +86,7 @@ pub async fn open_with(config: Config, sync: disk::SyncFn) -> Result<Arc<RaftSto
         me: config.server,
         dial: config.dial.clone(),
         idle: Default::default(),
-        floor: Default::default(),
+        guard: Arc::new(RevertGuard::open(&config, log.clone())),
         errors: Arc::default(),
     };
     let raft = start(&config, network.clone(), log.clone(), machine)
@@ -101,6 +102,7 @@ pub async fn open_with(config: Config, sync: disk::SyncFn) -> Result<Arc<RaftSto
     );
     let leader_contact = Arc::new(LeaderContact::new());
     let (raft_status, timer_task) = cluster::watch_status(&raft, Arc::clone(&leader_contact));
+    network.guard.watch_voters(raft_status.clone());
     Ok(Arc::new(RaftStore {
         table,
         jobs,
@@ -292,7 +294,7 @@ impl RaftStore {
             server_id: self.server,
             dir: &self.dir,
             leader_contact: &self.leader_contact,
-            floor: &self.network.floor,
+            network: &self.network,
         }
     }
 

@@ -70,6 +70,56 @@ async fn a_reverted_leader_does_not_resume_its_term() {
     assert!(has_key(&leader, "late").await);
 }
 
+/// Stopped servers, of which only the first has the key `late`: the second has lost it, and the
+/// third was down.
+async fn stopped_with_one_copy() -> Servers {
+    let servers = Servers::new();
+    let (stores, leadership) = servers.three().await;
+    wait_for_convergence(&stores).await;
+    servers.stop(3).await;
+    take_snapshot(&servers, 2);
+    for key in ["late", "later", "latest"] {
+        put(&stores[0], leadership.fence, key).await.unwrap();
+    }
+    servers.stop(1).await;
+    stop_and_revert(&servers, 2).await;
+    servers
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restarted_server_refuses_a_candidate_that_is_behind_a_reachable_voter() {
+    let servers = stopped_with_one_copy().await;
+    let dir = servers.dir.path().join("2");
+    let last = prism_raft::open_offline(&dir, 2).await.unwrap();
+    let leader_id = LeaderId {
+        term: last.term(),
+        node_id: 1,
+    };
+    // As new as the reverted log, which is all that Raft asks for.
+    let index = last.last();
+    last.close().await;
+    let (_holder, reverted) = (servers.start(1).await, servers.start(2).await);
+    let mut request = VoteRequest::new(Vote::new(99, 3), Some(LogId { leader_id, index }));
+    request.leadership_transfer = true;
+    let response = reverted.answer(RaftRequest::Vote(request)).await;
+    assert!(matches!(response, RaftResponse::Vote(it) if !it.vote_granted));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_server_with_the_only_copy_of_a_write_refuses_a_leader_without_it() {
+    let servers = stopped_with_one_copy().await;
+    let stale = [servers.start(2).await, servers.start(3).await];
+    let (leader, _leadership) = wait_for_leader(&stale).await;
+    let holder = servers.start(1).await;
+    let is_reported = || {
+        leader
+            .peer_error("at-1")
+            .is_some_and(|it| it.contains("snapshot"))
+    };
+    wait_until("the refusal", is_reported).await;
+    assert!(has_key(&holder, "late").await);
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_server_votes_only_for_a_candidate_with_every_entry_known_to_be_committed() {
     let servers = Servers::new();
@@ -88,6 +138,8 @@ async fn a_server_votes_only_for_a_candidate_with_every_entry_known_to_be_commit
         leader_commit: entry(9),
     };
     store.answer(RaftRequest::Append(heartbeat)).await;
+    servers.stop(2).await;
+    let store = servers.start(2).await;
     let is_granted = async |last| {
         let mut request = VoteRequest::new(Vote::new(2, 3), entry(last));
         // Skips the wait for the leader's lease.

@@ -5,6 +5,7 @@
 //! lock      held by the process that has the store open
 //! vote      this server's vote; replaced atomically
 //! tail      known durable end of the log; overwritten in place, never synced separately
+//! floor     a committed entry beyond the end of the log; optional, never synced
 //! snapshot  state up to a log entry; replaced atomically
 //! log/      log segments
 //! ```
@@ -25,11 +26,15 @@ pub(crate) use fatal::{WriterPanicGuard, fatal};
 pub(crate) use format::prepare;
 pub(crate) use lock::DirLock;
 pub(crate) use space::DiskSpace;
-pub(crate) use vote_and_tail::{Tail, TailFile, read_vote, write_vote};
+pub(crate) use vote_and_tail::{
+    Tail, TailFile, decode_with_crc, encode_with_crc, read_vote, write_vote,
+};
 
 use prism_faults::{Id, id, point};
 
 use crate::{Config, OpenError};
+
+pub(crate) const FLOOR_FILE: &str = "floor";
 
 /// The function that flushes a file to disk.
 pub(crate) type SyncFn = fn(&File) -> io::Result<()>;

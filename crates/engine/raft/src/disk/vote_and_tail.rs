@@ -14,7 +14,7 @@ use crate::OpenError;
 use crate::raft::{LeaderId, LogId, Vote};
 
 /// Encodes numbers followed by their CRC-32.
-fn encode_with_crc(numbers: &[u64]) -> Vec<u8> {
+pub(crate) fn encode_with_crc(numbers: &[u64]) -> Vec<u8> {
     let mut bytes: Vec<u8> = numbers.iter().flat_map(|n| n.to_le_bytes()).collect();
     let crc = crc32fast::hash(&bytes);
     bytes.extend(crc.to_le_bytes());
@@ -22,7 +22,7 @@ fn encode_with_crc(numbers: &[u64]) -> Vec<u8> {
 }
 
 /// Decodes the numbers. Returns `None` if the length or checksum is wrong.
-fn decode_with_crc<const N: usize>(bytes: &[u8]) -> Option<[u64; N]> {
+pub(crate) fn decode_with_crc<const N: usize>(bytes: &[u8]) -> Option<[u64; N]> {
     let (body, crc) = bytes.split_last_chunk::<4>()?;
     if body.len() != N * 8 || crc32fast::hash(body) != u32::from_le_bytes(*crc) {
         return None;

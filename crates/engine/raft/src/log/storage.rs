@@ -111,6 +111,21 @@ impl Log {
         self.length.exceeded.notified().await;
     }
 
+    /// The saved vote.
+    pub(crate) fn vote(&self) -> Option<Vote> {
+        lock(&self.index).vote
+    }
+
+    /// The last entry.
+    pub(crate) fn last(&self) -> Option<LogId> {
+        lock(&self.index).last
+    }
+
+    /// The last entry that is known to be committed.
+    pub(crate) fn committed(&self) -> Option<LogId> {
+        lock(&self.index).committed
+    }
+
     /// Bytes of the log on disk.
     pub(crate) fn bytes(&self) -> u64 {
         lock(&self.index).bytes()
@@ -195,7 +210,7 @@ impl RaftLogReader<Types> for Log {
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {
-        Ok(lock(&self.index).vote)
+        Ok(self.vote())
     }
 }
 
@@ -236,7 +251,7 @@ impl RaftLogStorage<Types> for Log {
     }
 
     async fn read_committed(&mut self) -> Result<Option<LogId>, io::Error> {
-        Ok(lock(&self.index).committed)
+        Ok(self.committed())
     }
 
     async fn append<I>(&mut self, entries: I, callback: IOFlushed<Types>) -> Result<(), io::Error>

@@ -79,7 +79,7 @@ impl ConditionSet {
     }
 
     /// Removes a condition without claiming that it was resolved. Returns whether it was present.
-    pub(crate) fn forget(&self, key: &ConditionKey) -> bool {
+    pub fn forget(&self, key: &ConditionKey) -> bool {
         self.raised.lock().remove(key).is_some()
     }
 

@@ -69,10 +69,10 @@ impl Bucket {
         self.bucket.object_url(&self.prefix).to_string()
     }
 
-    /// Repeats each request for up to `limit` while the bucket is unavailable.
+    /// Repeats each request through `retry` while the bucket is unavailable.
     #[must_use]
-    pub fn with_outage_wait(mut self, limit: Duration) -> Self {
-        self.outage = Some(Arc::new(OutageRetry::new(limit)));
+    pub fn with_outage_wait(mut self, retry: OutageRetry) -> Self {
+        self.outage = Some(Arc::new(retry));
         if let Some(legacy) = &mut self.legacy {
             legacy.outage.clone_from(&self.outage);
         }

@@ -16,6 +16,7 @@ pub use host_paths::open_unused_directory;
 pub use images::{
     ArchivePart, DEFAULT_MAX_IMAGE_SIZE, IMAGES_SCOPE, ImageCache, Progress, archive_parts,
 };
+pub use prism_http::OutageRetry;
 pub use prism_http::roots_pem;
 pub use registry::{Reference, Registries};
 pub use store::{Peers, Scope, Store};

@@ -1,6 +1,7 @@
 //! Repeats the requests of long-running work until a server's outage ends.
 
 use std::io;
+use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
@@ -11,13 +12,18 @@ use crate::status::StatusError;
 
 const BACKOFF: Backoff = Backoff::from_millis(100, 10_000);
 
+/// Receives each failure that would be retried, and `None` for the success that ends an outage.
+type OutageObserver = Box<dyn Fn(Option<&io::Error>) -> ControlFlow<()> + Send + Sync>;
+
 /// Retries by time instead of by count. The requests to one server share it.
-#[derive(Debug)]
 pub struct OutageRetry {
     limit: Duration,
     /// Once a request has used up the limit, the cleanup that follows must not wait as long again.
     has_given_up: AtomicBool,
+    observer: OutageObserver,
 }
+
+prism_types::opaque_debug!(OutageRetry, limit);
 
 impl OutageRetry {
     /// Repeats each request for up to `limit`.
@@ -25,7 +31,18 @@ impl OutageRetry {
         Self {
             limit,
             has_given_up: AtomicBool::new(false),
+            observer: Box::new(|_| ControlFlow::Continue(())),
         }
+    }
+
+    /// Reports outages to `observer`, which can end the wait by breaking.
+    #[must_use]
+    pub fn observed_by(
+        mut self,
+        observer: impl Fn(Option<&io::Error>) -> ControlFlow<()> + Send + Sync + 'static,
+    ) -> Self {
+        self.observer = Box::new(observer);
+        self
     }
 
     /// Makes a request, and repeats it while [`is_outage`] holds. Blocks.
@@ -38,6 +55,9 @@ impl OutageRetry {
             let error = match attempt() {
                 Ok(value) => {
                     self.has_given_up.store(false, Ordering::Relaxed);
+                    if retries > 0 {
+                        let _nothing_to_end = (self.observer)(None);
+                    }
                     return Ok(value);
                 }
                 Err(error) => error,
@@ -49,7 +69,7 @@ impl OutageRetry {
     }
 
     fn pause(&self, error: &io::Error, retries: u32, waited: Duration) -> Option<Duration> {
-        if !is_outage(error) {
+        if !is_outage(error) || (self.observer)(Some(error)).is_break() {
             return None;
         }
         let left = self.limit.saturating_sub(waited);
@@ -77,6 +97,12 @@ mod tests {
         let pause = |waited| OutageRetry::new(LIMIT).pause(&refused_connection(), 500, waited);
         assert_eq!(pause(LIMIT / 2), Some(BACKOFF.max));
         assert_eq!(pause(LIMIT), None);
+    }
+
+    #[test]
+    fn an_observer_ends_the_wait() {
+        let retry = OutageRetry::new(LIMIT).observed_by(|_| ControlFlow::Break(()));
+        assert_eq!(retry.pause(&refused_connection(), 0, Duration::ZERO), None);
     }
 
     #[test]

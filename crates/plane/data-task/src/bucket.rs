@@ -1,6 +1,6 @@
 //! Builds the client for a repository in a bucket.
 
-use prism_content::{Bucket, BucketConfig};
+use prism_content::{Bucket, BucketConfig, OutageRetry};
 use prism_protocol::data_tasks::DataTaskSpec;
 use prism_protocol::data_tasks::child::{BUCKET_OUTAGE_LIMIT, TaskPlan};
 use prism_protocol::{NodeError, RedactedBytes};
@@ -26,7 +26,7 @@ pub(crate) fn open(
     // delayed for minutes could outlast the lock that makes it safe.
     Ok(match plan.spec {
         DataTaskSpec::Backup(..) | DataTaskSpec::Restore(..) | DataTaskSpec::Check(..) => {
-            bucket.with_outage_wait(BUCKET_OUTAGE_LIMIT)
+            bucket.with_outage_wait(OutageRetry::new(BUCKET_OUTAGE_LIMIT))
         }
         _ => bucket,
     })

@@ -19,7 +19,7 @@ pub static HAS_COMMAND: AtomicBool = AtomicBool::new(false);
 /// A capture fails if it needs its writers frozen for longer than this.
 pub const FREEZE_LIMIT: Duration = Duration::from_secs(30);
 
-/// How long a backup or restore waits for an unavailable bucket.
+/// How long a backup, restore or download waits for an unavailable bucket.
 pub const BUCKET_OUTAGE_LIMIT: Duration = Duration::from_mins(10);
 
 /// The files beside a volume's `data` that record which uploads it has received.

@@ -18,6 +18,7 @@ mod pages;
 mod ports;
 pub(crate) mod probes;
 mod readers;
+mod snapshot_download;
 mod start;
 pub(crate) mod table;
 mod unknown;

@@ -14,9 +14,9 @@ use super::agents::lease::StartLease;
 use super::drivers::RegisteredDriver;
 use super::handle::{ExecutorInbox, ExecutorMessage};
 use super::operations::{OperationError, blocking};
-use super::{MAIN_LOG, agents, fetch, log_owner, log_target, members, moved};
+use super::{MAIN_LOG, agents, fetch, log_owner, log_target, members, moved, snapshot_download};
 use crate::data_tasks::write_gate;
-use crate::service::{fetch_snapshot, snapshot_image, unpinned, use_snapshot};
+use crate::service::{snapshot_image, unpinned, use_snapshot};
 use crate::session::WorkerShared;
 use crate::staging::secrets::{self, SecretSource};
 use crate::staging::{self, StagedInputs, inheritance, mount_points, mounts, resolver, volumes};
@@ -37,11 +37,9 @@ pub(super) async fn run(
         return Ok(());
     }
     crate::log_history::before_start(&shared, &record).await;
-    if !spec.attached.volumes.is_empty() {
-        let inherited = cancel.run_until_cancelled(Box::pin(inheritance::wait(&shared, &record)));
-        let inherited = inherited.await.ok_or_else(cancelled)?;
-        inherited.map_err(|e| format!("cannot copy the replaced files into a volume: {e}"))?;
-    }
+    inherit_files(&shared, &record, &cancel)
+        .await
+        .ok_or_else(cancelled)??;
     let lease = await_lease(&shared, &record, &cancel).await?;
     let mut _admission = None;
     if spec.attached.needs_staging() || !spec.is_sandbox() {
@@ -57,6 +55,16 @@ pub(super) async fn run(
     }
     let router_losses = shared.membership.router_losses();
     let (source, queue) = choose_queue(&shared, registered, &record);
+    if let (Some(Ok(snapshot)), DiskSource::Empty) = (spec.snapshot().map(str::parse), &staged.disk)
+    {
+        let download = Box::pin(snapshot_download::run(
+            &shared,
+            (id, snapshot),
+            queue,
+            &cancel,
+        ));
+        download.await.ok_or_else(cancelled)??;
+    }
     let has_moved = matches!(staged.disk, DiskSource::Snapshot(_));
     let needs_io =
         has_moved || spec.needs_staging() || spec.snapshot().is_some() || staged.service.is_some();
@@ -96,6 +104,20 @@ pub(super) async fn run(
         inbox.input(Input::LinkLost(id));
     }
     started.map_err(|e| OperationError::Other(e.to_string()))
+}
+
+/// Returns `None` if the start was cancelled.
+async fn inherit_files(
+    shared: &Arc<WorkerShared>,
+    record: &SavedInstance,
+    cancel: &CancellationToken,
+) -> Option<Result<(), String>> {
+    if record.spec.attached.volumes.is_empty() {
+        return Some(Ok(()));
+    }
+    let inherited = cancel.run_until_cancelled(Box::pin(inheritance::wait(shared, record)));
+    let failed = |e| format!("cannot copy the replaced files into a volume: {e}");
+    Some(inherited.await?.map_err(failed))
 }
 
 async fn prepare(
@@ -262,20 +284,6 @@ fn without_attachments(
     }
 }
 
-/// Finds a snapshot on this node, or downloads it.
-fn snapshot_disk(
-    shared: &WorkerShared,
-    instance: InstanceId,
-    snapshot: &str,
-) -> Result<DiskSource, String> {
-    if let Ok(id) = snapshot.parse() {
-        fetch_snapshot(shared, instance, id)?;
-    }
-    use_snapshot(&shared.config.data_dir, snapshot)
-        .map(DiskSource::Snapshot)
-        .ok_or_else(|| format!("there is no snapshot {snapshot:?} on this node"))
-}
-
 fn stage_gpus(
     shared: &WorkerShared,
     record: &SavedInstance,
@@ -310,7 +318,9 @@ fn stage(
 ) -> Result<StagedInstance, String> {
     let (id, spec, data_dir) = (record.id, &*record.spec, &shared.config.data_dir);
     if let Some(snapshot) = spec.snapshot().filter(|_| base.disk == DiskSource::Empty) {
-        base.disk = snapshot_disk(shared, id, snapshot)?;
+        base.disk = use_snapshot(data_dir, snapshot)
+            .map(DiskSource::Snapshot)
+            .ok_or_else(|| format!("there is no snapshot {snapshot:?} on this node"))?;
         // The snapshot's exact image applies unless the spec names another.
         base.image = snapshot_image(data_dir, snapshot)
             .filter(|image| unpinned(image) == unpinned(spec.image()));

@@ -4,6 +4,7 @@ use std::fs::{self, File};
 use std::io::{self, BufReader, ErrorKind, Read, Seek, SeekFrom, Write};
 use std::path::Path;
 
+use prism_background::{CallFailure, CallOutcome};
 use prism_protocol::{DataAnswer, DataRequest, ObjectReader, ObjectSet, SnapshotPart};
 use prism_spec::BATCH_BYTES;
 use prism_types::{Id, InstanceId};
@@ -27,22 +28,26 @@ pub(super) fn read_part(data_dir: &Path, id: &str, part: SnapshotPart) -> io::Re
 }
 
 /// Gets an instance's snapshot from the bucket or another node, unless this node has it.
-pub(crate) fn fetch_snapshot(
-    shared: &WorkerShared,
-    instance: InstanceId,
-    id: Id,
-) -> Result<(), String> {
+/// Only an outage of the bucket is worth another attempt.
+pub(crate) fn fetch_snapshot(shared: &WorkerShared, instance: InstanceId, id: Id) -> CallOutcome {
     let local = snapshot_file(&shared.config.data_dir, &id.to_string());
     if local.is_some_and(|archive| record_path(&archive).exists()) {
         return Ok(());
     }
-    let bucket_failure = match SnapshotBucket::open(&shared.config).map(|bucket| bucket.fetch(id)) {
+    let bucket_error = match SnapshotBucket::open(&shared.config).map(|bucket| bucket.fetch(id)) {
         Some(Ok(())) => return Ok(()),
-        Some(Err(e)) => format!("from the bucket ({e}) or "),
-        None => String::new(),
+        failed => failed.and_then(Result::err),
     };
     fetch_from_node(shared, instance, id).map_err(|e| {
-        format!("cannot download snapshot {id} {bucket_failure}from another node: {e}")
+        let bucket = bucket_error
+            .as_ref()
+            .map(|e| format!("from the bucket ({e}) or "));
+        let bucket = bucket.unwrap_or_default();
+        let message = format!("cannot download snapshot {id} {bucket}from another node: {e}");
+        match bucket_error.as_ref().is_some_and(prism_http::is_outage) {
+            true => CallFailure::later(message),
+            false => CallFailure::Refused(message),
+        }
     })
 }
 

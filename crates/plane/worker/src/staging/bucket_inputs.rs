@@ -1,11 +1,15 @@
 //! Downloads a job's `inputs` into its directory, which is removed when the job finishes.
 
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
+use std::ops::ControlFlow;
 use std::path::PathBuf;
 use std::time::{Duration, UNIX_EPOCH};
 
+use prism_background::node_conditions;
+use prism_content::OutageRetry;
+use prism_protocol::data_tasks::child::BUCKET_OUTAGE_LIMIT;
 use prism_spec::JobSpec;
-use prism_types::{JobId, RunNote, RunReport};
+use prism_types::{ConditionKey, ConditionKind, JobId, RunNote, RunReport};
 
 use super::StagedInputs;
 use crate::{Config, Disk};
@@ -27,6 +31,30 @@ pub(crate) fn note_changed(config: &Config, job: JobId, report: &mut RunReport) 
     }
 }
 
+/// Reports a job's wait for the bucket as a condition, for as long as the download lasts.
+struct OutageReport {
+    key: ConditionKey,
+    /// Removed when the job finishes or is cancelled.
+    directory: PathBuf,
+}
+
+impl OutageReport {
+    fn observe(&self, failure: Option<&io::Error>) -> ControlFlow<()> {
+        if !self.directory.exists() {
+            return ControlFlow::Break(());
+        }
+        let state = failure.map_or(Ok(()), |e| Err(format!("waiting for the bucket: {e}")));
+        node_conditions().report(self.key.clone(), &state);
+        ControlFlow::Continue(())
+    }
+}
+
+impl Drop for OutageReport {
+    fn drop(&mut self) {
+        node_conditions().forget(&self.key);
+    }
+}
+
 pub(super) fn stage(
     config: &Config,
     job: JobId,
@@ -43,6 +71,12 @@ pub(super) fn stage(
         .ok_or("inputs: this node has no --bucket")?;
     let directory = crate::inputs::dir(&config.data_dir, job).join("bucket");
     std::fs::create_dir_all(&directory).map_err(super::field_error("inputs"))?;
+    let report = OutageReport {
+        key: ConditionKind::NodeMaintenance.of(&format!("inputs of job {job}")),
+        directory: directory.clone(),
+    };
+    let retry = OutageRetry::new(BUCKET_OUTAGE_LIMIT).observed_by(move |it| report.observe(it));
+    let bucket = bucket.clone().with_outage_wait(retry);
     let mut allowed = spec
         .resources
         .disk

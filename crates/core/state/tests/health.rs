@@ -87,3 +87,26 @@ fn an_instance_that_starts_for_long_without_a_reason_is_reported() {
     assert!(check(&w, 61).is_empty() && check(&w, 75).is_empty());
     assert!(check(&w, 76)[0].message.contains(&id.to_string()));
 }
+
+#[test]
+fn an_instance_whose_node_is_loading_its_data_is_reported_only_after_hours() {
+    let mut w = World::new(1, 2);
+    let (id, spec) = (sandbox_id(1), Arc::new(sandbox_spec(None)));
+    w.ok(InstanceCommand::CreateSandbox { id, spec });
+    w.ok(JobCommand::Assign(Plan {
+        instances: vec![(id, node_id(0))],
+        ..Plan::default()
+    }));
+    let mut tracker = InstanceTracker::default();
+    let first_report = (0..1_000).find(|minutes| {
+        let elapsed = Millis(minutes * 60_000);
+        if tracker
+            .nodes_to_ask(&w.state, elapsed)
+            .contains(&node_id(0))
+        {
+            tracker.record_loading(id, elapsed);
+        }
+        !tracker.check(&w.state, elapsed).is_empty()
+    });
+    assert_eq!(first_report, Some(6 * 60));
+}

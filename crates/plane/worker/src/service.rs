@@ -149,6 +149,7 @@ impl NodeRpc for Service {
             FileWrite { sandbox, path, data, mode } => self.file_write(sandbox, path, data, mode),
             OfferStream { stream } => std::future::ready(Ok(self.shared.data_requester.links().and_then(|it| it.offer(*stream)))),
             Conditions {} => std::future::ready(Ok(prism_background::node_conditions().list())),
+            LoadingInstances {} => std::future::ready(Ok(self.shared.loading.list())),
             LogList { owners, seen } => self.list_logs(owners, seen),
             LogSeek { range, filter, tail } =>
                 self.read_log(*range, filter, move |log, matcher| log.seek(matcher, tail)),

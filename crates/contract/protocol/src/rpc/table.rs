@@ -171,6 +171,9 @@ node_calls! {
     /// Stores the generation of a backup with a volume's files, unless they have a lower one than
     /// `known`. The node's offers then list it. Needs a node with data format 5.
     SetBackupGeneration { key: String, known: u64, generation: u64 } -> (), since STREAMS;
+    /// Lists the instances whose start waits for an image, a snapshot or other data. Needs a node
+    /// with data format 5.
+    LoadingInstances -> Vec<InstanceId>, since STREAMS;
 }
 
 impl NodeRequest {

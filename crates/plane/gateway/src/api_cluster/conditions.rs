@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use prism_api::{ConditionView, Op};
+use prism_protocol::rpc;
 use prism_state::{Command, ConditionTracker, InstanceTracker, State};
 use prism_telemetry::{Registry, catalog};
 use prism_types::{ConditionKind, ConditionSeverity, Millis, Name};
@@ -37,6 +38,7 @@ async fn monitor(app: &App) {
                 }
             }
             let elapsed = Millis(started.elapsed().as_millis() as u64);
+            ask_what_is_loading(app, &mut instances, elapsed).await;
             observed.extend(app.control.read(|s| instances.check(s, elapsed)).await);
             let update = app
                 .control
@@ -48,6 +50,27 @@ async fn monitor(app: &App) {
             Ok(())
         };
         runner.round(round).await;
+    }
+}
+
+/// A node that does not answer, or is too old to, explains none of its slow starts.
+async fn ask_what_is_loading(app: &App, instances: &mut InstanceTracker, elapsed: Millis) {
+    let nodes = app
+        .control
+        .read(|s| instances.nodes_to_ask(s, elapsed))
+        .await;
+    let answers = nodes.into_iter().map(|node| async move {
+        let node = app.control.node(node)?;
+        let answer = tokio::time::timeout(CHECK_INTERVAL, node.call(rpc::LoadingInstances {}));
+        answer.await.ok()?.ok()
+    });
+    for id in futures::future::join_all(answers)
+        .await
+        .into_iter()
+        .flatten()
+        .flatten()
+    {
+        instances.record_loading(id, elapsed);
     }
 }
 

@@ -41,7 +41,7 @@ pub(super) async fn run(
         .await
         .ok_or_else(cancelled)??;
     let lease = await_lease(&shared, &record, &cancel).await?;
-    let mut _admission = None;
+    let (loading, mut _admission) = (shared.loading.enter(id), None);
     if spec.attached.needs_staging() || !spec.is_sandbox() {
         let admit = Box::pin(write_gate::admit(&shared, &record));
         let admitted = cancel.run_until_cancelled(admit).await;
@@ -81,6 +81,7 @@ pub(super) async fn run(
         let work = move |shared: &WorkerShared| stage(shared, &record, staged, source);
         staged = blocking(&shared, work).await??;
     }
+    drop(loading);
     staged.layers.extend(trees.layers);
     staged.volumes.extend(trees.volumes);
     add_replica_variables(&record, &mut staged.env.values);
@@ -115,6 +116,7 @@ async fn inherit_files(
     if record.spec.attached.volumes.is_empty() {
         return Some(Ok(()));
     }
+    let _loading = shared.loading.enter(record.id);
     let inherited = cancel.run_until_cancelled(Box::pin(inheritance::wait(shared, record)));
     let failed = |e| format!("cannot copy the replaced files into a volume: {e}");
     Some(inherited.await?.map_err(failed))
@@ -179,7 +181,10 @@ async fn check_and_fetch(
     crate::storage::check_host_access(&shared.config, spec)?;
     let mut trees = Some(StagedInputs::default());
     if !spec.is_sandbox() {
-        let _span = Span::child("instance.fetch");
+        let (_span, _loading) = (
+            Span::child("instance.fetch"),
+            shared.loading.enter(record.id),
+        );
         let fetched = cancel.run_until_cancelled(Box::pin(fetch::run(shared, registered, record)));
         trees = fetched.await.transpose()?;
     }

@@ -1,35 +1,78 @@
 //! Each instance that is held between two states gives its reason.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use prism_types::{Condition, ConditionKind, InstanceId, InstanceState, Millis, Name};
+use prism_types::{Condition, ConditionKind, InstanceId, InstanceState, Millis, Name, NodeId};
 
 use crate::{InstanceRecord, State};
 
-/// Long enough to download a large image.
-const STALL_MINUTES: u64 = 15;
+const STALL_LIMIT: Millis = Millis(15 * 60_000);
+/// A download or copy that takes longer than this is stalled too.
+const LOADING_LIMIT: Millis = Millis(6 * 3_600_000);
+
+/// An instance's time in one state without a reason.
+#[derive(Clone, Copy, Debug)]
+struct UnexplainedWait {
+    state: InstanceState,
+    since: Millis,
+    /// When its node last reported that it was loading data.
+    last_loading: Option<Millis>,
+}
+
+impl UnexplainedWait {
+    fn is_overdue(&self, instance: &InstanceRecord, elapsed: Millis) -> bool {
+        let grace = instance
+            .spec
+            .grace
+            .filter(|_| self.state == InstanceState::Stopping);
+        let start = self.last_loading.unwrap_or(self.since).0 + grace.map_or(0, |it| it.0);
+        elapsed.0 >= start + STALL_LIMIT.0
+    }
+}
 
 /// Finds the instances that have been starting or stopping for long without a reason. A pending
-/// instance always has one, which the scheduler derives.
+/// instance always has one, which the scheduler derives. `elapsed` is the time since this leader took over.
 #[derive(Debug, Default)]
 pub struct InstanceTracker {
-    /// The state of each instance without a reason, and since when this leader has seen it.
-    unexplained: BTreeMap<InstanceId, (InstanceState, Millis)>,
+    waits: BTreeMap<InstanceId, UnexplainedWait>,
 }
 
 impl InstanceTracker {
-    /// Returns at most one condition for each namespace. `elapsed` is the time since this leader took over.
+    /// The nodes to ask which of their instances are loading data, before the next check.
+    pub fn nodes_to_ask(&self, state: &State, elapsed: Millis) -> BTreeSet<NodeId> {
+        let overdue = self.waits.iter().filter_map(|(id, wait)| {
+            let instance = state
+                .instance(*id)
+                .filter(|it| it.state == InstanceState::Starting)?;
+            instance.node.filter(|_| wait.is_overdue(instance, elapsed))
+        });
+        overdue.collect()
+    }
+
+    /// Records that a node is downloading or copying an instance's data.
+    pub fn record_loading(&mut self, id: InstanceId, elapsed: Millis) {
+        if let Some(wait) = self.waits.get_mut(&id)
+            && elapsed.0 < wait.since.0 + LOADING_LIMIT.0
+        {
+            wait.last_loading = Some(elapsed);
+        }
+    }
+
+    /// Returns at most one condition for each namespace.
     pub fn check(&mut self, state: &State, elapsed: Millis) -> Vec<Condition> {
-        let earlier = std::mem::take(&mut self.unexplained);
+        let earlier = std::mem::take(&mut self.waits);
         let mut stalled = BTreeMap::<&Name, Vec<&InstanceRecord>>::new();
         for instance in state.instances().filter(|it| is_unexplained(it)) {
-            let since = match earlier.get(&instance.id) {
-                Some((before, since)) if *before == instance.state => *since,
-                _ => elapsed,
-            };
-            self.unexplained
-                .insert(instance.id, (instance.state, since));
-            if elapsed.0 >= since.0 + STALL_MINUTES * 60_000 {
+            let known = earlier
+                .get(&instance.id)
+                .filter(|it| it.state == instance.state);
+            let wait = known.copied().unwrap_or(UnexplainedWait {
+                state: instance.state,
+                since: elapsed,
+                last_loading: None,
+            });
+            self.waits.insert(instance.id, wait);
+            if wait.is_overdue(instance, elapsed) {
                 stalled
                     .entry(&instance.spec.namespace)
                     .or_default()
@@ -43,7 +86,7 @@ impl InstanceTracker {
                 count => format!(" ({count} more are stalled too)"),
             };
             ConditionKind::InstanceStalled.of("instances").in_namespace(namespace).warning(format!(
-                "instance {id} has been {state} for over {STALL_MINUTES} minutes, and its node has given no reason{others}; run `prismctl explain {id}`"
+                "instance {id} has been {state} for too long, and its node has given no reason{others}; run `prismctl explain {id}`"
             ))
         };
         stalled.into_iter().map(condition).collect()

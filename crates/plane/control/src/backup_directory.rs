@@ -28,7 +28,7 @@ use crate::backup::{copy, read_failed, write_failed};
 use crate::built_images::backup as image_backup;
 use crate::program_backup::{self, Digests};
 use crate::restore::invalid;
-use crate::{Control, RestoreOutcome};
+use crate::{BackupSpace, Control, RestoreOutcome};
 
 const STATE: &str = "state.prism";
 
@@ -59,7 +59,11 @@ impl Control {
     ///
     /// # Errors
     /// After a failure the directory may have partial files, and must not be reused.
-    pub fn backup_to_directory(&self, dir: &Path) -> Result<DirectoryBackup, Rejection> {
+    pub fn backup_to_directory(
+        &self,
+        dir: &Path,
+        space: &BackupSpace,
+    ) -> Result<DirectoryBackup, Rejection> {
         let (runtime, blobs) = (Handle::current(), self.blobs());
         let suspension = runtime.block_on(blobs.suspend_collection());
         let read = self.read(|s| {
@@ -83,7 +87,8 @@ impl Control {
             prism: env!("CARGO_PKG_VERSION").to_owned(),
         };
         let file = File::create(dir.join(STATE)).map_err(write_failed)?;
-        let mut writer = Writer::new(BufWriter::new(file), header).map_err(write_failed)?;
+        let mut writer =
+            Writer::new(BufWriter::new(space.limit(file)), header).map_err(write_failed)?;
         copy(pin, &mut writer)?;
         writer.finish().map_err(write_failed)?;
         let (keys, mut missing) = (runtime.block_on(self.keys_in_use()), Vec::new());
@@ -95,15 +100,20 @@ impl Control {
             Vec::from_iter(keys.iter().flat_map(|it| it.0)),
         )
         .map_err(write_failed)?;
-        missing.extend(export_agents(self, &roots, &dir.join("agents"))?);
+        missing.extend(export_agents(self, &roots, &dir.join("agents"), space)?);
         drop(suspension);
         let (needed, finished) = inputs;
-        let lost = export_uploads(self, &needed.trees | &finished, &dir.join("uploads"))?;
+        let lost = export_uploads(self, &needed.trees | &finished, &dir.join("uploads"), space)?;
         missing.extend(
             lost.intersection(&needed.trees)
                 .map(|(namespace, _)| format!("some uploaded files of namespace {namespace}")),
         );
-        missing.extend(image_backup::export(self, &images, &dir.join("images"))?);
+        missing.extend(image_backup::export(
+            self,
+            &images,
+            &dir.join("images"),
+            space,
+        )?);
         missing.dedup();
         Ok(DirectoryBackup {
             images: needed.images,
@@ -180,6 +190,7 @@ fn export_agents(
     control: &Control,
     roots: &LiveRoots,
     root: &Path,
+    space: &BackupSpace,
 ) -> Result<Vec<String>, Rejection> {
     let (runtime, blobs) = (Handle::current(), control.blobs());
     let (mut kept, mut missing) = (BTreeSet::new(), Vec::new());
@@ -198,7 +209,10 @@ fn export_agents(
             .flat_map(|batch| runtime.block_on(blobs.find(namespace, batch)))
         {
             match found {
-                Ok(object) => fs::write(path(&object.id), &object.data).map_err(write_failed)?,
+                Ok(object) => {
+                    space.admit(object.data.len()).map_err(write_failed)?;
+                    fs::write(path(&object.id), &object.data).map_err(write_failed)?;
+                }
                 Err(error @ BlobError::Lost(_)) => lost = Some(error),
                 Err(error) => return Err(error.into()),
             }
@@ -210,7 +224,12 @@ fn export_agents(
 }
 
 /// Returns the trees that are unavailable.
-fn export_uploads(control: &Control, trees: Digests, root: &Path) -> Result<Digests, Rejection> {
+fn export_uploads(
+    control: &Control,
+    trees: Digests,
+    root: &Path,
+    space: &BackupSpace,
+) -> Result<Digests, Rejection> {
     let (mut kept, mut missing) = (BTreeSet::new(), Digests::new());
     for (namespace, tree) in trees {
         let mut files = match program_backup::contents(control, &namespace, &tree) {
@@ -230,6 +249,7 @@ fn export_uploads(control: &Control, trees: Digests, root: &Path) -> Result<Dige
                 .map(|(digest, size)| ContentRange::rest(digest, *size, 0)),
         ) {
             let mut data = program_backup::read(control, &namespace, &batch)?.0;
+            space.admit(data.len()).map_err(write_failed)?;
             for piece in &batch {
                 let file = File::options()
                     .write(true)

@@ -12,6 +12,7 @@ mod autoscaler;
 mod backup;
 mod backup_directory;
 mod backup_gaps;
+mod backup_space;
 mod blob_backup;
 mod blobs;
 mod borrowed;
@@ -62,6 +63,7 @@ pub use agent_calls::AgentHandler;
 pub use agent_signals::AgentSignal;
 pub use backup_directory::DirectoryBackup;
 pub use backup_gaps::backup_warning;
+pub use backup_space::BackupSpace;
 pub use built_images::StoredCopies;
 pub use certificates::{
     AcmeHost, CertificateId, CertificateState, CertificateStatus, IssuedCertificate,

@@ -189,3 +189,9 @@ fn a_node_with_a_full_disk_is_backed_up_at_one_instant() {
 fn a_promoted_standby_has_every_committed_row() {
     run(AS_ROOT, "standby");
 }
+
+#[test]
+#[needs(root)]
+fn a_leader_with_a_nearly_full_disk_backs_up_the_cluster() {
+    run(AS_ROOT, "full-leader");
+}

@@ -84,8 +84,7 @@ declare_routes! {
     /// Back up the cluster's own data and all volumes to the named repository
     ClusterRepositoryBackup() -> ClusterDataReport = post("/api/v1/cluster/backup/{name}", Noun::Cluster)
         .role(Role::Admin)
-        .query(&[param("detach", ParamKind::Flag, "Do not wait for the operations")])
-        .needs_disk();
+        .query(&[param("detach", ParamKind::Flag, "Do not wait for the operations")]);
 
     /// Restore a backup into a new, empty cluster, in one request or in chunks
     ClusterRestore(Untyped) -> RestoreView = post("/api/v1/cluster/restore", Noun::Cluster)

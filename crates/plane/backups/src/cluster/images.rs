@@ -14,6 +14,7 @@ use prism_protocol::rpc;
 use prism_state::State;
 use prism_types::{Id, Name, NodeId, Reason, Rejection, StoredImage};
 
+use super::staging::StagingDirectory;
 use super::{blocking, connected, directory_ref, disk_error, new_id};
 use crate::Backups;
 
@@ -57,10 +58,10 @@ fn local_images(state: &State) -> Vec<(String, Name)> {
         .collect()
 }
 
-/// Copies new layers into `dir`. An unreachable node's images are kept from the `previous` backup.
+/// Copies new layers into `staging`. An unreachable node's images are kept from the `previous` backup.
 pub(super) async fn collect(
     service: &Backups,
-    dir: &Path,
+    staging: &StagingDirectory,
     previous: Vec<StoredImage>,
     backup: &mut DirectoryBackup,
 ) -> Result<Vec<StoredImage>, Rejection> {
@@ -85,7 +86,7 @@ pub(super) async fn collect(
             if !image.has_valid_layers() || (image.is_replaced && !pinned.contains(&image.digest)) {
                 continue;
             }
-            match fetch(service, node, Path::new(&layers), &image, dir).await {
+            match fetch(service, node, Path::new(&layers), &image, staging).await {
                 Ok(()) => _ = found.insert(key(&image), image),
                 Err(error) if matches!(error.reason, Reason::Pressure | Reason::NotLeader) => {
                     return Err(error);
@@ -102,7 +103,10 @@ pub(super) async fn collect(
             && !images
                 .iter()
                 .any(|it| it.name == old.name && it.digest == old.digest)
-            && old.layers.iter().all(|it| archive(dir, it).exists())
+            && old
+                .layers
+                .iter()
+                .all(|it| archive(&staging.path(), it).exists())
         {
             images.push(old);
         }
@@ -133,10 +137,10 @@ async fn fetch(
     node: NodeId,
     layers: &Path,
     image: &StoredImage,
-    dir: &Path,
+    staging: &StagingDirectory,
 ) -> Result<(), Rejection> {
     for layer in &image.layers {
-        let path = archive(dir, layer);
+        let path = archive(&staging.path(), layer);
         if path.exists() {
             continue;
         }
@@ -150,6 +154,7 @@ async fn fetch(
             let StreamItem::Data(chunk) = item? else {
                 continue;
             };
+            staging.space.admit(chunk.len()).map_err(disk_error)?;
             pending = blocking(move || {
                 pending.file().write_all(&chunk)?;
                 Ok(pending)

@@ -1,11 +1,12 @@
 //! Backs up the cluster's own data, and restores a whole cluster from a repository.
 //!
-//! The leader keeps one directory up to date, and each backup is a snapshot of it. Only servers can
+//! The leader collects the data in a directory, and each backup is a snapshot of it. Only servers can
 //! open the cluster's part of a repository, so workers' images pass through that directory too.
 
 mod images;
 mod later;
 mod restore;
+mod staging;
 mod volumes;
 
 use std::path::{Path, PathBuf};
@@ -18,7 +19,6 @@ use prism_protocol::{NodeRpc, rpc};
 use prism_state::{DataSubject, OperationOutcome};
 use prism_types::{Bytes, Id, Name, NodeId, Reason, Rejection, StoredImage};
 use serde::{Deserialize, Serialize};
-use tokio::sync::Mutex;
 
 use crate::data::DataSource;
 use crate::{Backups, Operation};
@@ -45,7 +45,7 @@ impl Manifest {
 
 fn disk_error(error: io::Error) -> Rejection {
     let reason = match error.kind() {
-        io::ErrorKind::StorageFull => Reason::Pressure,
+        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => Reason::Pressure,
         _ => Reason::Internal,
     };
     Rejection::new(
@@ -80,35 +80,23 @@ fn new_id(service: &Backups) -> Id {
     Id::new(time, entropy)
 }
 
-/// The leader's node, and its directory for cluster backups.
-async fn workspace(service: &Backups) -> Result<(NodeId, PathBuf), Rejection> {
+async fn leader_node(service: &Backups) -> Result<NodeId, Rejection> {
     let deadline = tokio::time::Instant::now() + crate::RECONNECT_TIMEOUT;
     while service.control.own_node_id().is_none() && tokio::time::Instant::now() < deadline {
         tokio::time::sleep(crate::POLL_INTERVAL).await;
     }
-    let node = service.control.own_node_id().ok_or_else(not_connected)?;
+    service.control.own_node_id().ok_or_else(not_connected)
+}
+
+/// A server's directory for cluster backups and restores.
+async fn backup_directory(service: &Backups, node: NodeId) -> Result<PathBuf, Rejection> {
     let dir = connected(service, node)?
         .call(rpc::BackupDirectory {})
         .await?;
-    Ok((node, dir.into()))
-}
-
-/// Objects are written without a sync, so those of an unfinished backup cannot be trusted.
-fn begin(dir: &Path, unfinished: &Path) -> io::Result<()> {
-    if unfinished.try_exists()? {
-        for part in ["agents", "images", "uploads"] {
-            prism_fs::if_found(fs::remove_dir_all(dir.join(part)))?;
-        }
-    }
-    prism_fs::replace(unfinished, b"")?;
-    prism_fs::private_dir(dir)?;
-    fs::create_dir_all(dir.join(images::LAYERS))
+    Ok(dir.into())
 }
 
 pub(crate) async fn back_up(op: &Operation) -> Result<OperationOutcome, Rejection> {
-    /// The thread of a cancelled backup may still be writing.
-    static WRITING: Mutex<()> = Mutex::const_new(());
-
     let service = &op.service;
     let repository = op
         .record
@@ -116,49 +104,18 @@ pub(crate) async fn back_up(op: &Operation) -> Result<OperationOutcome, Rejectio
         .target_repository()
         .expect("a cluster backup has a repository");
     op.open_repository(repository, false).await?;
-    let (node, root) = workspace(service).await?;
-    let (dir, unfinished) = (root.join("current"), root.join("unfinished"));
-    op.set_phase("copying the state and uploads");
-    let guard = WRITING.lock().await;
-    let (control, path, marker) = (service.control.clone(), dir.clone(), unfinished.clone());
-    let (written, previous, _guard) = blocking(move || {
-        begin(&path, &marker)?;
-        Ok((
-            control.backup_to_directory(&path),
-            Manifest::read(&path),
-            guard,
-        ))
-    })
-    .await?;
-    let mut written = written?;
-    op.set_phase("copying images");
-    let previous = previous.map(|it| it.images).unwrap_or_default();
-    let images = images::collect(service, &dir, previous, &mut written).await?;
-    let manifest = Manifest {
-        repository: repository.clone(),
-        images,
-        missing: written.missing.clone(),
-    };
-    let path = dir.clone();
-    blocking(move || {
-        prism_fs::replace(&path.join(MANIFEST), &serde_json::to_vec(&manifest)?)?;
-        images::remove_unused(&path, &manifest.images)
-    })
-    .await?;
+    let node = leader_node(service).await?;
+    let (dir, missing) = staging::stage(op, node, repository).await?;
     let source = DataSource {
         subject: DataSubject::Cluster,
-        data: directory_ref(&dir),
+        data: directory_ref(&dir.path()),
         size_limit: Bytes(0),
     };
     let mut outcome = crate::backup::write(op, repository, node, vec![source], None).await?;
-    // The capture has synced the file system.
-    fs::remove_file(unfinished).map_err(disk_error)?;
-    outcome.warnings.extend(
-        written
-            .missing
-            .iter()
-            .map(|it| format!("the backup lacks {it}")),
-    );
+    dir.finish()?;
+    outcome
+        .warnings
+        .extend(missing.iter().map(|it| format!("the backup lacks {it}")));
     let omitted = service.control.read(omitted_data_warnings).await;
     outcome.warnings.extend(omitted);
     Ok(outcome)

@@ -16,7 +16,10 @@ use prism_state::{
 use prism_types::{Name, NodeId, Reason, Rejection};
 use tokio::sync::{Mutex, oneshot};
 
-use super::{Manifest, blocking, directory_ref, images, later, new_id, volumes, workspace};
+use super::{
+    Manifest, backup_directory, blocking, directory_ref, images, later, leader_node, new_id,
+    volumes,
+};
 use crate::metadata::SnapshotMetadata;
 use crate::{Backups, POLL_INTERVAL, RECONNECT_TIMEOUT};
 
@@ -32,7 +35,7 @@ pub(crate) async fn restore(
 
     let (_guard, control) = (RESTORING.lock().await, &service.control);
     control.confirm().await?;
-    let node = workspace(service).await?.0.to_string();
+    let node = leader_node(service).await?.to_string();
     let location = control
         .read(|s| RepositoryLocation::parse(&body.location, &s.find_node(&node)?.record().name))
         .await?;
@@ -114,7 +117,7 @@ async fn restore_state(
     body: RepositoryRestoreBody,
     origin: Option<Origin>,
 ) -> Result<RestoreView, Rejection> {
-    let (control, node) = (&service.control, workspace(service).await?.0);
+    let (control, node) = (&service.control, leader_node(service).await?);
     let credentials = RepositoryCredentials {
         passphrase: body.passphrase,
         variables: body.variables.unwrap_or_default(),
@@ -296,7 +299,8 @@ async fn download(
     access: RepositoryAccess,
     point: &RestorePoint,
 ) -> Result<(PathBuf, Manifest), Rejection> {
-    let (node, root) = workspace(service).await?;
+    let node = leader_node(service).await?;
+    let root = backup_directory(service, node).await?;
     let dir = root.join(format!("{DOWNLOAD_PREFIX}{}", point.backup));
     if !dir.exists() {
         remove_downloads(service).await?;
@@ -329,7 +333,7 @@ async fn download(
 }
 
 async fn remove_downloads(service: &Backups) -> Result<(), Rejection> {
-    let root = workspace(service).await?.1;
+    let root = backup_directory(service, leader_node(service).await?).await?;
     let trash = root.join(format!("{DOWNLOAD_PREFIX}{}", new_id(service)));
     blocking(move || {
         for (_, dir) in

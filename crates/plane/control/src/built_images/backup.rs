@@ -12,22 +12,23 @@ use prism_state::{ImageRecord, State};
 use prism_types::{BuiltImage, Rejection};
 use tokio::runtime::Handle;
 
-use crate::Control;
 use crate::backup::write_failed;
 use crate::backup_directory::{list, read_pieces};
 use crate::program_backup::call;
 use crate::restore::invalid;
+use crate::{BackupSpace, Control};
 
 /// Adds new blobs and removes unused ones. Describes the images that are unavailable.
 pub(crate) fn export(
     control: &Control,
     records: &[ImageRecord],
     dir: &Path,
+    space: &BackupSpace,
 ) -> Result<Vec<String>, Rejection> {
     let (mut kept, mut missing) = (BTreeSet::new(), Vec::new());
     for record in records {
         fs::create_dir_all(dir).map_err(write_failed)?;
-        if export_image(control, &record.image, dir)? {
+        if export_image(control, &record.image, dir, space)? {
             kept.extend(record.image.blobs.iter().map(|it| it.0.as_str()));
         } else {
             missing.push(format!(
@@ -52,9 +53,14 @@ fn has_blob(dir: &Path, (sha256, size): &(String, u64)) -> bool {
 }
 
 /// Returns `false` if no connected node has the image.
-fn export_image(control: &Control, image: &BuiltImage, dir: &Path) -> Result<bool, Rejection> {
+fn export_image(
+    control: &Control,
+    image: &BuiltImage,
+    dir: &Path,
+    space: &BackupSpace,
+) -> Result<bool, Rejection> {
     for (sha256, size) in image.blobs.iter().filter(|it| !has_blob(dir, it)) {
-        let mut file = File::create(dir.join(sha256)).map_err(write_failed)?;
+        let mut file = space.limit(File::create(dir.join(sha256)).map_err(write_failed)?);
         for batch in ContentRange::batches([ContentRange::rest(sha256, *size, 0)]) {
             let Ok(data) =
                 Handle::current().block_on(control.read_image_blobs(&image.digest, &batch))

@@ -76,3 +76,11 @@ pub(crate) fn decode<T: DeserializeOwned>(
         _ => legacy(key, value),
     }
 }
+
+impl crate::State {
+    /// Whether a node reads `format`, and so serves the calls that came with it.
+    pub fn node_supports(&self, node: prism_types::NodeId, format: DataFormat) -> bool {
+        let reported = self.node(node).map(|it| it.record().facts.data_format);
+        reported.is_some_and(|it| DataFormat::from_reported(it) >= format)
+    }
+}

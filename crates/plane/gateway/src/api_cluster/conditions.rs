@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use prism_api::{ConditionView, Op};
 use prism_protocol::rpc;
-use prism_state::{Command, ConditionTracker, InstanceTracker, State};
+use prism_state::{Command, ConditionTracker, DataFormat, InstanceTracker, State};
 use prism_telemetry::{Registry, catalog};
 use prism_types::{ConditionKind, ConditionSeverity, Millis, Name};
 
@@ -55,10 +55,12 @@ async fn monitor(app: &App) {
 
 /// A node that does not answer, or is too old to, explains none of its slow starts.
 async fn ask_what_is_loading(app: &App, instances: &mut InstanceTracker, elapsed: Millis) {
-    let nodes = app
-        .control
-        .read(|s| instances.nodes_to_ask(s, elapsed))
-        .await;
+    let select = |state: &State| {
+        let mut nodes = instances.nodes_to_ask(state, elapsed);
+        nodes.retain(|node| state.node_supports(*node, DataFormat::Turns));
+        nodes
+    };
+    let nodes = app.control.read(select).await;
     let answers = nodes.into_iter().map(|node| async move {
         let node = app.control.node(node)?;
         let answer = tokio::time::timeout(CHECK_INTERVAL, node.call(rpc::LoadingInstances {}));

@@ -6,8 +6,8 @@ use axum::body::Body;
 use axum::http::Response;
 use prism_api::{INPUT_POSITION_HEADER, SignalBody, TtySize};
 use prism_protocol::{InputPosition, rpc};
-use prism_state::{DataFormat, State};
-use prism_types::{NodeId, Reason};
+use prism_state::DataFormat;
+use prism_types::Reason;
 
 use super::{legacy, locate_instance};
 use crate::app::App;
@@ -43,21 +43,16 @@ fn input_position(request: &ApiRequest) -> ApiResult<Option<InputPosition>> {
     })
 }
 
-/// An older node would deliver a resent chunk twice.
-fn recognises_resent_input(state: &State, node: NodeId) -> bool {
-    let format = state.node(node).map(|it| it.record().facts.data_format);
-    format.is_some_and(|it| DataFormat::from_reported(it) >= DataFormat::Turns)
-}
-
 pub(crate) async fn input(app: &Arc<App>, api_request: ApiRequest) -> ApiResult<Response<Body>> {
     let place = locate_instance(app, &api_request, false).await?;
     let exec = api_request.param("exec")?.to_owned();
     let eof = api_request.query.flag("eof");
     let position = input_position(&api_request)?.map(Box::new);
+    // An older node would deliver a resent chunk twice.
     if position.as_ref().is_some_and(|it| it.is_resent)
         && !app
             .control
-            .read(|s| recognises_resent_input(s, place.on))
+            .read(|s| s.node_supports(place.on, DataFormat::Turns))
             .await
     {
         let why = "the exec's node is too old to recognise resent input; upgrade it";

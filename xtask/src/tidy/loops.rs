@@ -21,58 +21,51 @@ const EXITS: &[&str] = &["return", "break", "?"];
 const SHUTDOWN: &[&str] = &["stop.cancelled()", "until_cancelled"];
 const WARNINGS: &[&str] = &["warn!", "error!"];
 
-/// The loops that have their own way to report, as `PATH:FUNCTION`.
+/// The loops that run no rounds, as `PATH:FUNCTION`, each with the way that its failures show.
 const EXCEPTIONS: &[&str] = &[
-    // These accept connections or datagrams, and pause only after an error.
-    "crates/engine/network/src/relay.rs:serve_run",
+    // These pump one connection or listener. A failure resets the connection or drops a datagram.
     "crates/engine/proxy/src/tcp/mod.rs:serve",
     "crates/engine/proxy/src/udp/mod.rs:serve",
-    "crates/engine/telemetry/src/listener.rs:serve_worker_metrics",
-    "crates/engine/tunnel/src/listen.rs:run",
-    "crates/plane/agent-host/src/server.rs:accept",
-    "crates/plane/cluster/src/accept.rs:serve",
-    "crates/plane/cluster/src/worker_listener.rs:serve",
-    "crates/plane/daemon/src/grpc/worker.rs:accept",
-    "crates/plane/gateway/src/listener/server.rs:accept",
-    // These serve one request or one run, which reports their failures.
-    "crates/driver/docker/src/logs/mod.rs:follow_logs",
+    // These serve one request, whose response carries their failure.
+    "crates/plane/gateway/src/api_cluster/changes.rs:follow",
+    "crates/plane/gateway/src/api_instances/logs.rs:copy",
+    "crates/plane/gateway/src/api_instances/sandbox_start.rs:wait_while",
+    "crates/plane/gateway/src/api_jobs/results/mod.rs:send_all",
+    // These retry one operation a few times, and store its failure in the instance or stack.
+    "crates/plane/gateway/src/api_instances/stacks/push/queue.rs:deploy_with_retries",
+    "crates/plane/worker/src/membership.rs:join",
+    // These sample one run. The next sample makes up for a missed one, an agent that cannot save
+    // needs attention, and a build warns of output that it cannot read.
     "crates/plane/agent-host/src/monitor.rs:monitor_cpu",
     "crates/plane/agent-host/src/monitor.rs:monitor_idleness",
     "crates/plane/agent-host/src/warnings.rs:monitor_files",
     "crates/plane/builds/src/output.rs:follow",
-    "crates/plane/gateway/src/api_cluster/changes.rs:follow",
-    "crates/plane/gateway/src/api_instances/logs.rs:copy",
+    // These are timers or event loops whose steps cannot fail.
+    "crates/engine/network/src/relay.rs:serve_run",
+    "crates/engine/proxy/src/threads.rs:start_thread",
     "crates/plane/gateway/src/api_instances/running_work.rs:keep_awake",
-    "crates/plane/gateway/src/api_instances/sandbox_start.rs:wait_while",
-    "crates/plane/gateway/src/api_instances/stacks/push/queue.rs:deploy_with_retries",
-    "crates/plane/gateway/src/api_jobs/results/mod.rs:send_all",
-    "crates/plane/worker/src/membership.rs:join",
-    // These keep a connection or lease, whose loss shows in the state of the node or its driver.
+    "crates/plane/transport/src/relay.rs:send_pings",
+    "crates/plane/worker/src/instances/executor.rs:run",
+    // These keep a connection or lease. Its loss shows as an unhealthy driver, an offline node, an
+    // unreachable peer or a change of leader.
     "crates/driver/docker/src/watch.rs:watch",
     "crates/engine/etcd/src/lead.rs:keep_alive",
     "crates/engine/tunnel/src/dial.rs:maintain",
     "crates/plane/daemon/src/session.rs:run",
     "crates/plane/daemon/src/worker_node.rs:session_loop",
-    "crates/plane/transport/src/relay.rs:send_pings",
-    "crates/plane/worker/src/instances/executor.rs:run",
     "crates/plane/worker/src/session.rs:run",
-    // These run while there is no leader to collect a condition, or decide when the process exits.
-    "crates/driver/native/src/layers/store.rs:open",
+    // These wait for a leader or for disk space, so no condition could be stored. Each logs its
+    // cause once, or ends the process with it.
     "crates/engine/raft/src/disk/space.rs:retry_while_full",
-    "crates/plane/cluster/src/bootstrap/polling.rs:serve",
     "crates/plane/daemon/src/borrowed/mod.rs:join",
     "crates/plane/daemon/src/introduction.rs:announce",
     "crates/plane/daemon/src/introduction.rs:retry_until_registered",
     "crates/plane/daemon/src/leadership.rs:wait_elected",
     "crates/plane/daemon/src/removed_server.rs:watch",
-    "src/bin/prismd/address_change.rs:watch",
-    // These run in a guest or a helper process, whose conditions nothing collects.
+    // These repeat a best-effort nudge inside a guest or its shim, where nothing collects conditions.
     "crates/driver/guest/src/thrashing.rs:watch",
     "crates/driver/shim/src/full_vm.rs:shut_down",
     "crates/driver/shim/src/microvm/link.rs:maintain",
-    "crates/engine/proxy/src/members/shortcuts.rs:keep_fresh",
-    "crates/engine/proxy/src/process/upkeep.rs:run",
-    "crates/engine/proxy/src/threads.rs:start_thread",
 ];
 
 /// Checks the daemon's sources. The clients have a user to report to.

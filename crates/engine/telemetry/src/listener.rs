@@ -10,6 +10,7 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
+use prism_background::AcceptRetry;
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 
@@ -18,16 +19,13 @@ use crate::{METRICS_CONTENT_TYPE, catalog, process_metrics};
 /// Beyond this, the oldest connection is closed, so that idle clients cannot block a scrape.
 const MAX_CONNECTIONS: usize = 32;
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(10);
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// Accepts scrapes until the future is dropped.
 pub async fn serve_worker_metrics(listener: TcpListener) {
     let mut connections: VecDeque<JoinHandle<()>> = VecDeque::new();
+    let mut retry = AcceptRetry::new("metrics listener");
     loop {
-        let Ok((stream, _)) = listener.accept().await else {
-            tokio::time::sleep(ACCEPT_PAUSE).await;
-            continue;
-        };
+        let (stream, _) = retry.next(|| listener.accept()).await;
         connections.retain(|connection| !connection.is_finished());
         if connections.len() >= MAX_CONNECTIONS
             && let Some(oldest) = connections.pop_front()

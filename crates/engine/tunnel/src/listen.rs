@@ -3,8 +3,8 @@
 use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
 
+use prism_background::AcceptRetry;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsAcceptor;
@@ -17,19 +17,12 @@ use crate::wire::{ADMITTED, HANDSHAKE_TIMEOUT, LinkDirection};
 
 /// At this limit the oldest handshake is dropped, so silent clients cannot lock peers out.
 pub(crate) const MAX_HANDSHAKES: usize = 256;
-const ACCEPT_RETRY: Duration = Duration::from_millis(500);
 
 pub(crate) async fn run(local: Arc<LocalNode>, listener: TcpListener) {
     let mut pending = VecDeque::<AbortOnDropHandle<()>>::new();
+    let mut retry = AcceptRetry::new("tunnel listener");
     loop {
-        let (tcp, address) = match listener.accept().await {
-            Ok(accepted) => accepted,
-            Err(error) => {
-                tracing::warn!(%error, "cannot accept a tunnel connection");
-                tokio::time::sleep(ACCEPT_RETRY).await;
-                continue;
-            }
-        };
+        let (tcp, address) = retry.next(|| listener.accept()).await;
         pending.retain(|task| !task.is_finished());
         if pending.len() >= MAX_HANDSHAKES {
             pending.pop_front();

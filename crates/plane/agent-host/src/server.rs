@@ -7,7 +7,6 @@ use std::os::fd::AsRawFd;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full};
@@ -19,6 +18,7 @@ use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use prism_api::agent::{AgentCall, AgentReply, Json};
 use prism_api::{ErrorBody, status_of};
+use prism_background::AcceptRetry;
 use prism_types::{Outcome, Reason, Rejection};
 use tokio::net::{UnixListener, UnixStream};
 
@@ -36,8 +36,6 @@ const BUFFER_MAX: usize = 16 << 10;
 /// Larger bodies are parsed on a blocking thread.
 const INLINE_PARSE_MAX: usize = 256 << 10;
 
-const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
-
 /// Replaces the socket in `dir` with one to which every user in the sandbox can connect.
 pub(crate) fn bind(dir: &Path) -> io::Result<UnixListener> {
     fs::create_dir_all(dir)?;
@@ -53,11 +51,9 @@ pub(crate) fn bind(dir: &Path) -> io::Result<UnixListener> {
 }
 
 pub(crate) async fn accept(run: &Arc<HostedRun>, listener: UnixListener, limits: RunLimits) {
+    let mut retry = AcceptRetry::new("agent sockets");
     loop {
-        let Ok((stream, _)) = listener.accept().await else {
-            tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
-            continue;
-        };
+        let (stream, _) = retry.next(|| listener.accept()).await;
         let Some(_slot) = limits.connections.reserve(1) else {
             _ = refuse(stream);
             continue;

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::{Mutex, MutexGuard};
+use prism_background::AcceptRetry;
 use prism_control::Control;
 use prism_pki::{Peer, handshake_kind, is_certificate_rejection};
 use prism_state::DataFormat;
@@ -32,9 +33,6 @@ use crate::vault::ClusterBackends;
 
 /// Default limit on concurrent unauthenticated connections.
 pub const PENDING_HANDSHAKES_MAX: usize = 1_024;
-
-/// Delay before retrying after `accept` fails.
-pub(crate) const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// How long a removed server still receives API responses. It may have forwarded the request for its own removal.
 const REMOVED_SERVER_GRACE: Duration = Duration::from_secs(1);
@@ -128,32 +126,25 @@ pub fn serve(
         let (pending_handshakes, mut count) = (Arc::new(PendingHandshakes::default()), 0);
         let (stop, close) = (stop.child_token(), close.child_token());
         let _cancel_guards = (stop.clone().drop_guard(), close.clone().drop_guard());
+        let mut retry = AcceptRetry::new("cluster listener");
         loop {
-            let accepted = tokio::select! {
-                accepted = socket.accept() => accepted,
+            let (stream, from) = tokio::select! {
+                accepted = retry.next(|| socket.accept()) => accepted,
                 () = close.cancelled() => return,
             };
-            match accepted {
-                Ok((stream, from)) => {
-                    count += 1;
-                    let (slot, full) = pending_handshakes.insert(count, pending_max);
-                    if full {
-                        listener.connections.count_rejection("too_many");
-                    }
-                    prism_spawn::task(handle_connection(
-                        stream,
-                        from,
-                        listener.clone(),
-                        slot,
-                        stop.clone(),
-                        close.clone(),
-                    ));
-                }
-                Err(error) => {
-                    tracing::warn!(%error, "cannot accept a cluster connection");
-                    tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
-                }
+            count += 1;
+            let (slot, full) = pending_handshakes.insert(count, pending_max);
+            if full {
+                listener.connections.count_rejection("too_many");
             }
+            prism_spawn::task(handle_connection(
+                stream,
+                from,
+                listener.clone(),
+                slot,
+                stop.clone(),
+                close.clone(),
+            ));
         }
     })
 }

@@ -4,6 +4,7 @@ use std::collections::{HashMap, VecDeque};
 use std::io;
 use std::sync::Arc;
 
+use prism_background::AcceptRetry;
 use prism_pki::{NotTrusted, Peer, Role, TrustStore, accept};
 use prism_protocol::BoxFuture;
 use prism_transport::{LinkSocket, StreamTickets};
@@ -11,11 +12,10 @@ use prism_types::NodeId;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Mutex;
 use tokio::task::{AbortHandle, JoinSet};
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::accept::ACCEPT_RETRY_DELAY;
 use crate::exchange::EXCHANGE_TIMEOUT;
 use crate::{Membership, alpn};
 
@@ -41,13 +41,10 @@ impl WorkerListener {
             let mut pending = VecDeque::<AbortHandle>::new();
             // A node's new link replaces its old one, which limits what one certificate can hold.
             let mut links = HashMap::<NodeId, AbortOnDropHandle<io::Result<()>>>::new();
+            let mut retry = AcceptRetry::new("stream listener");
             loop {
                 tokio::select! {
-                    accepted = socket.accept() => {
-                        let Ok((stream, _)) = accepted else {
-                            sleep(ACCEPT_RETRY_DELAY).await;
-                            continue;
-                        };
+                    (stream, _) = retry.next(|| socket.accept()) => {
                         pending.retain(|task| !task.is_finished());
                         if pending.len() == HANDSHAKES_MAX {
                             pending.drain(..1).for_each(|oldest| oldest.abort());

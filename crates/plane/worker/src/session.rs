@@ -442,13 +442,11 @@ impl Worker {
             let Some((instances, mut statuses)) = self.instances.open_session().await else {
                 return self.instances.assert_alive();
             };
-            match self.opening_message(end.supports_resume, instances) {
-                Ok(greeting) => self.reports.open(greeting),
-                Err(e) => {
-                    tracing::warn!(error = %e, "cannot start a session yet: the runtime did not list its runs");
-                    return;
-                }
-            }
+            let greeting = self.opening_message(end.supports_resume, instances);
+            let Some(greeting) = report_greeting(greeting) else {
+                return;
+            };
+            self.reports.open(greeting);
             self.staging
                 .pending_requests()
                 .for_each(|request| self.reports.push(request));
@@ -598,4 +596,12 @@ fn open_meter(config: &Config) -> Meter {
         config.pressure_memory,
         config.pressure_disk,
     )
+}
+
+/// A session is attempted several times a second, so its failure is logged once, as a condition.
+fn report_greeting<T>(greeting: Result<T, RuntimeError>) -> Option<T> {
+    let greeting = greeting.map_err(|e| format!("the runtime did not list its runs: {e}"));
+    let key = prism_types::ConditionKind::NodeMaintenance.of("session");
+    prism_background::node_conditions().report(key, &greeting);
+    greeting.ok()
 }

@@ -13,7 +13,9 @@ use std::time::Duration;
 use bollard::container::LogOutput;
 use bollard::query_parameters::LogsOptions;
 use futures::StreamExt;
+use prism_background::{CallFailure, LoopRunner};
 use prism_driver::{DriverResult, LogTarget};
+use prism_types::ConditionKind;
 
 use crate::engine::{classify, parse_time};
 use crate::record::{ContainerRecord, TrackedInstance};
@@ -27,6 +29,8 @@ pub(crate) const CURSOR_FILE: &str = "log-cursor.json";
 /// The file is padded to this size, so that one write replaces it.
 const CURSOR_BYTES: usize = 256;
 const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// A log stream that stays open for this long works.
+const STREAM_START: Duration = Duration::from_secs(5);
 /// The longest that the last output may delay an exit report.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -51,14 +55,34 @@ impl DockerHost {
             Arc::clone(instance),
             record.container.clone(),
         );
-        record.log_task = Some(self.spawn(async move {
-            loop {
-                if let Err(e) = host.copy_logs(&instance, &container, target.clone(), true).await {
-                    tracing::debug!(instance = %instance.id, error = %e, "a container's log stream ended");
+        let follow = async move { host.keep_copying_logs(&instance, &container, target).await };
+        record.log_task = Some(self.spawn(follow));
+    }
+
+    /// A stream lasts as long as its container, so a round covers only its start.
+    async fn keep_copying_logs(
+        &self,
+        instance: &TrackedInstance,
+        container: &str,
+        target: LogTarget,
+    ) {
+        let key = ConditionKind::NodeMaintenance.of(&format!("log of instance {}", instance.id));
+        let mut runner = LoopRunner::on_node(key).every(RETRY_DELAY);
+        loop {
+            let mut copy = pin!(self.copy_logs(instance, container, target.clone(), true));
+            let is_still_open = async {
+                match tokio::time::timeout(STREAM_START, &mut copy).await {
+                    Ok(ended) => ended.map(|_| false).map_err(CallFailure::later),
+                    Err(_) => Ok(true),
                 }
-                tokio::time::sleep(RETRY_DELAY).await;
+            };
+            if runner.round(is_still_open).await == Some(true)
+                && let Err(e) = copy.await
+            {
+                tracing::debug!(instance = %instance.id, error = %e, "a container's log stream ended");
             }
-        }));
+            runner.pause().await;
+        }
     }
 
     /// Copies the rest of a finished run's output, which a followed stream can miss. Returns the

@@ -9,12 +9,14 @@ use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
-use std::sync::mpsc::{SyncSender, sync_channel};
+use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use prism_background::{CallFailure, LoopRunner};
 use prism_runtime::{HostFiles, LAYER_LIST, LayerOp, create_dir_with_own_group};
+use prism_types::ConditionKind;
 
 use super::list::LayerList;
 
@@ -76,16 +78,9 @@ impl LayerStore {
             wake,
         });
         let weak = Arc::downgrade(&store);
-        std::thread::Builder::new().name("layer-upkeep".to_owned()).spawn(move || loop {
-            std::thread::sleep(MAINTENANCE_DELAY);
-            match weak.upgrade().map(|store| store.run_maintenance()) {
-                None => return,
-                Some(Err(error)) => tracing::warn!(%error, "could not sync or remove shared layers; trying again in a minute"),
-                Some(Ok(())) => {}
-            }
-            // Run again on a wake-up or a timeout.
-            let _ = woken.recv_timeout(MAINTENANCE_INTERVAL);
-        })?;
+        std::thread::Builder::new()
+            .name("layer-upkeep".to_owned())
+            .spawn(move || Self::maintain(&weak, &woken))?;
         Ok(store)
     }
 
@@ -152,6 +147,19 @@ impl LayerStore {
     /// False if the node restarted before the layer was synced.
     pub(super) fn is_intact(&self, name: &str) -> bool {
         name.starts_with(&self.boot_id) || self.path(name).join(SYNCED).exists()
+    }
+
+    /// Runs maintenance after each wake-up or timeout, until the store is dropped.
+    fn maintain(store: &Weak<Self>, woken: &Receiver<()>) {
+        let mut runner = LoopRunner::on_node(ConditionKind::NodeMaintenance.of("shared layers"));
+        loop {
+            std::thread::sleep(MAINTENANCE_DELAY);
+            let Some(store) = store.upgrade() else {
+                return;
+            };
+            runner.round_blocking(move || store.run_maintenance().map_err(CallFailure::later));
+            let _ = woken.recv_timeout(MAINTENANCE_INTERVAL);
+        }
     }
 
     fn run_maintenance(&self) -> io::Result<()> {

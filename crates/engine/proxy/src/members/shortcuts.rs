@@ -6,10 +6,11 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use prism_background::{CallFailure, CallOutcome, LoopRunner};
 use prism_router::{Router, ShortcutPorts, TransportProtocol};
 use prism_services::{EndpointState, MemberIdentity};
 use prism_spec::ServicePort;
-use prism_types::PortProtocol;
+use prism_types::{ConditionKind, PortProtocol};
 
 use super::traffic::service_at;
 use crate::blocking;
@@ -119,15 +120,15 @@ fn install(proxy: &ProxyState, router: &Router, destination: Ipv4Addr) -> io::Re
     Ok(!backends.is_empty())
 }
 
-/// Brings all shortcuts in line with the table and the members. Returns whether that succeeded.
-pub(crate) async fn refresh(proxy: &Arc<ProxyState>) -> bool {
+/// Brings all shortcuts in line with the table and the members.
+pub(crate) async fn refresh(proxy: &Arc<ProxyState>) -> CallOutcome {
     let is_unused = proxy
         .members
         .shortcuts
         .try_lock()
         .is_some_and(|grants| grants.is_empty());
     let (proxy, Some(router), false) = (proxy.clone(), proxy.upstreams.router(), is_unused) else {
-        return true;
+        return Ok(());
     };
     let refreshed = blocking(move || {
         let mut result = Ok(());
@@ -160,15 +161,16 @@ pub(crate) async fn refresh(proxy: &Arc<ProxyState>) -> bool {
     });
     refreshed
         .await
-        .inspect_err(|error| tracing::warn!("cannot remove a shortcut: {error}"))
-        .is_ok()
+        .map_err(|error| CallFailure::later(error).context("cannot remove a shortcut"))
 }
 
 pub(super) async fn keep_fresh(proxy: &Arc<ProxyState>) {
+    let mut runner =
+        LoopRunner::on_node(ConditionKind::NodeMaintenance.of("shortcuts")).every(RETRY);
     loop {
         proxy.members.shortcuts_stale.notified().await;
-        while !refresh(proxy).await {
-            tokio::time::sleep(RETRY).await;
+        while runner.round(refresh(proxy)).await.is_none() {
+            runner.pause().await;
         }
         tokio::time::sleep(MIN_INTERVAL).await;
     }

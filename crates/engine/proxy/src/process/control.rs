@@ -99,7 +99,9 @@ async fn read_requests(
             ProxyRequest::AwaitDrain { call, instance } => {
                 let (proxy, replies) = (proxy.clone(), replies.clone());
                 tokio::spawn(async move {
-                    members::shortcuts::refresh(&proxy).await;
+                    if members::shortcuts::refresh(&proxy).await.is_err() {
+                        proxy.members.shortcuts_stale.notify_one();
+                    }
                     proxy.upstreams.await_drain(instance).await;
                     let _ = replies
                         .send(ProxyEvent::Reply {

@@ -6,7 +6,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
+use prism_background::{CallFailure, LoopRunner};
 use prism_services::ProxyReport;
+use prism_types::ConditionKind;
 use tokio::time::{sleep, timeout};
 
 use super::{ProxyState, is_proxy_needed};
@@ -21,6 +23,7 @@ const IDLE_EXIT: Duration = Duration::from_secs(10);
 pub(super) async fn run(proxy: &Arc<ProxyState>, lock: &File) {
     let mut listeners = HostListeners::default();
     let mut tunnel = None;
+    let mut runner = LoopRunner::on_node(ConditionKind::NodeMaintenance.of("tunnel port"));
     let mut needed_at = Instant::now();
     while needed_at.elapsed() < IDLE_EXIT {
         sleep(MIN_INTERVAL).await;
@@ -35,10 +38,11 @@ pub(super) async fn run(proxy: &Arc<ProxyState>, lock: &File) {
             && tunnel.is_none()
             && proxy.has_credentials.load(Relaxed)
         {
-            match remote::listen(proxy, address) {
-                Ok(bound) => tunnel = Some(bound),
-                Err(error) => tracing::warn!("cannot listen for tunnels on {address}: {error}"),
-            }
+            tunnel = runner.round_blocking(|| {
+                let step = format!("cannot listen for tunnels on {address}");
+                remote::listen(proxy, address)
+                    .map_err(|error| CallFailure::later(error).context(step))
+            });
         }
         let report = ProxyReport {
             addresses: tunnel

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::{Mutex, MutexGuard};
+use prism_background::AcceptRetry;
 use prism_pki::{BootstrapToken, CertSubject, ClusterId, Peer, connect_unverified};
 use prism_store::BoxFuture;
 use prism_types::NodeId;
@@ -125,29 +126,21 @@ impl BootstrapServer {
     /// Responds to status requests until the future is dropped.
     pub fn serve<'a>(self: &'a Arc<Self>, listener: &'a TcpListener) -> BoxFuture<'a, ()> {
         Box::pin(async move {
+            let mut retry = AcceptRetry::new("bootstrap listener");
             loop {
-                match listener.accept().await {
-                    Ok((stream, from)) => {
-                        let Ok(permit) = self.permits.clone().try_acquire_owned() else {
-                            continue;
-                        };
-                        let server = self.clone();
-                        prism_spawn::task(async move {
-                            let _permit = permit;
-                            let result = tokio::time::timeout(
-                                CONNECTION_TIMEOUT,
-                                server.handle_connection(stream),
-                            );
-                            if let Ok(Err(error)) = result.await {
-                                tracing::debug!(%from, %error, "cannot answer a bootstrap request");
-                            }
-                        });
+                let (stream, from) = retry.next(|| listener.accept()).await;
+                let Ok(permit) = self.permits.clone().try_acquire_owned() else {
+                    continue;
+                };
+                let server = self.clone();
+                prism_spawn::task(async move {
+                    let _permit = permit;
+                    let result =
+                        tokio::time::timeout(CONNECTION_TIMEOUT, server.handle_connection(stream));
+                    if let Ok(Err(error)) = result.await {
+                        tracing::debug!(%from, %error, "cannot answer a bootstrap request");
                     }
-                    Err(error) => {
-                        tracing::warn!(%error, "cannot accept a connection from another server");
-                        tokio::time::sleep(Duration::from_millis(50)).await;
-                    }
-                }
+                });
             }
         })
     }

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use prism_background::AcceptRetry;
 use prism_cluster::DialedSession;
 use prism_cluster::grpc::{GrpcIdentity, open_relay, relay};
 use tokio::net::{TcpListener, TcpStream};
@@ -22,8 +23,6 @@ use crate::{NodeConfig, NodeExtension};
 const CONNECTIONS_MAX: usize = 128;
 /// Time limit for a client's first byte, and for a server to accept the client.
 const START_TIMEOUT: Duration = Duration::from_secs(5);
-/// Delay after `accept` fails, as it does without free file descriptors.
-const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 struct WorkerRelay {
     dialer: Arc<Dialer>,
@@ -63,24 +62,18 @@ impl GrpcListener {
 
 impl WorkerRelay {
     async fn accept(self: Arc<Self>, socket: TcpListener) {
-        let mut clients = JoinSet::new();
+        let (mut clients, mut retry) = (JoinSet::new(), AcceptRetry::new("grpc listener"));
         loop {
             tokio::select! {
                 Some(_) = clients.join_next() => {}
-                accepted = socket.accept(), if clients.len() < CONNECTIONS_MAX => match accepted {
-                    Ok((client, from)) => {
-                        let relay = self.clone();
-                        clients.spawn(async move {
-                            if let Err(why) = relay.serve(client).await {
-                                tracing::debug!(%from, %why, "a gRPC connection failed");
-                            }
-                        });
-                    }
-                    Err(why) => {
-                        tracing::warn!(%why, "cannot accept a gRPC connection");
-                        tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
-                    }
-                },
+                (client, from) = retry.next(|| socket.accept()), if clients.len() < CONNECTIONS_MAX => {
+                    let relay = self.clone();
+                    clients.spawn(async move {
+                        if let Err(why) = relay.serve(client).await {
+                            tracing::debug!(%from, %why, "a gRPC connection failed");
+                        }
+                    });
+                }
             }
         }
     }

@@ -19,6 +19,7 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::graceful::{GracefulShutdown, Watcher};
 use hyper_util::service::TowerToHyperService;
+use prism_background::AcceptRetry;
 use prism_pki::VerifiedClient;
 use prism_store::BoxFuture;
 use tokio::net::{TcpListener, TcpStream};
@@ -37,8 +38,6 @@ const HEAD_BYTES_MAX: usize = 32 << 10;
 const TCP_KEEPALIVE_IDLE: Duration = Duration::from_secs(25);
 /// Maximum number of request headers.
 const HEADERS_MAX: usize = 100;
-/// Delay after `accept` fails for lack of resources, such as file descriptors.
-const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// A server's HTTP API.
 #[derive(Clone, Debug)]
@@ -139,18 +138,11 @@ async fn accept(
     });
     let service = crate::listener::cors::allow(service, &config.cors_origins);
     let service = crate::listener::browser_cors::allow(service, &config.cors_origins);
-    let graceful = GracefulShutdown::new();
+    let (graceful, mut retry) = (GracefulShutdown::new(), AcceptRetry::new("api listener"));
     loop {
         let (stream, peer) = tokio::select! {
             () = shutdown.cancelled() => break,
-            accepted = listener.accept() => match accepted {
-                Ok(accepted) => accepted,
-                Err(e) => {
-                    tracing::warn!(error = %e, "a connection could not be accepted");
-                    tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
-                    continue;
-                }
-            },
+            accepted = retry.next(|| listener.accept()) => accepted,
         };
         let slot = tokio::select! {
             () = shutdown.cancelled() => break,

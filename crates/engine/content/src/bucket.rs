@@ -8,6 +8,7 @@ mod endpoint;
 mod process;
 mod profile;
 mod settings;
+mod settings_error;
 #[cfg(test)]
 mod tests;
 mod upload;
@@ -25,6 +26,7 @@ use crate::error::invalid;
 pub use config::{BucketConfig, BucketOptions};
 use credentials::CredentialCache;
 pub use download::DownloadSummary;
+pub use settings_error::{BucketSettingsError, ProfileError};
 
 const SIGNED_FOR: Duration = Duration::from_secs(3_600);
 const LIST_PAGES_MAX: usize = 100_000;

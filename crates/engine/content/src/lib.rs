@@ -11,7 +11,10 @@ mod registry;
 mod store;
 mod trees;
 
-pub use bucket::{Bucket, BucketConfig, BucketObject, BucketOptions, DownloadSummary};
+pub use bucket::{
+    Bucket, BucketConfig, BucketObject, BucketOptions, BucketSettingsError, DownloadSummary,
+    ProfileError,
+};
 pub use host_paths::open_unused_directory;
 pub use images::{
     ArchivePart, DEFAULT_MAX_IMAGE_SIZE, IMAGES_SCOPE, ImageCache, Progress, archive_parts,

@@ -1,5 +1,6 @@
 //! POSTs to a user-supplied URL.
 
+use std::io;
 use std::time::Duration;
 
 use ureq::http::Uri;
@@ -31,13 +32,13 @@ impl Destination {
     ///
     /// # Errors
     /// Fails if any address is private or local, unless `allow_private` is set.
-    pub fn lookup(url: Url, allow_private: bool) -> Result<Self, String> {
+    pub fn lookup(url: Url, allow_private: bool) -> io::Result<Self> {
         let policy = if allow_private {
             AddressPolicy::Any
         } else {
             AddressPolicy::PublicOnly
         };
-        policy.check(&url).map_err(|e| e.to_string())?;
+        policy.check(&url)?;
         Ok(Self { url, policy })
     }
 
@@ -45,12 +46,8 @@ impl Destination {
     ///
     /// # Errors
     /// Fails if no response is received.
-    pub fn post(self, headers: &[(&str, String)], body: &[u8]) -> Result<PostResponse, String> {
-        let uri = self
-            .url
-            .as_str()
-            .parse::<Uri>()
-            .map_err(|e| e.to_string())?;
+    pub fn post(self, headers: &[(&str, String)], body: &[u8]) -> io::Result<PostResponse> {
+        let uri = self.url.as_str().parse::<Uri>().map_err(io::Error::other)?;
         let config = crate::settings(&self.url, Vec::new())
             .timeout_global(Some(TIMEOUT))
             .build();
@@ -60,7 +57,7 @@ impl Destination {
             .fold(agent.post(uri), |request, (name, value)| {
                 request.header(*name, value)
             });
-        let response = request.send(body).map_err(|e| e.to_string())?;
+        let response = request.send(body).map_err(io::Error::other)?;
         Ok(PostResponse {
             status: response.status().as_u16(),
             retry_after: crate::header(&response, "retry-after").map(str::to_owned),

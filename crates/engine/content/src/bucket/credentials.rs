@@ -70,7 +70,12 @@ impl CredentialSource {
                     expires: None,
                 });
             }
-            Self::Profile(profile) => return profile.source().map_err(invalid)?.fetch(),
+            Self::Profile(profile) => {
+                return profile
+                    .source()
+                    .map_err(|e| invalid(e.to_string()))?
+                    .fetch();
+            }
             Self::Process(command) => {
                 let output = super::process::run(command);
                 (

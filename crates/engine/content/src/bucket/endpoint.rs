@@ -9,6 +9,7 @@ use url::Url;
 
 use super::config::BucketConfig;
 use super::credentials::DOCUMENT_MAX;
+use super::settings_error::BucketSettingsError;
 
 /// A URL under this path uses the instance metadata protocol, version 2.
 const ROLES_PATH: &str = "/latest/meta-data/iam/security-credentials";
@@ -36,12 +37,12 @@ fn read(sent: Result<http::Response, ureq::Error>) -> io::Result<Vec<u8>> {
 }
 
 impl CredentialEndpoint {
-    pub(super) fn new(url: &str, config: &BucketConfig) -> Result<Self, String> {
+    pub(super) fn new(url: &str, config: &BucketConfig) -> Result<Self, BucketSettingsError> {
         let url = Url::parse(url)
             .ok()
             .filter(|url| matches!(url.scheme(), "http" | "https"));
         Ok(Self {
-            url: url.ok_or("--bucket-credentials-url must be an http:// or https:// URL")?,
+            url: url.ok_or(BucketSettingsError::InvalidCredentialsUrl)?,
             token: config.get("AWS_CONTAINER_AUTHORIZATION_TOKEN"),
             token_file: config.get("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"),
         })

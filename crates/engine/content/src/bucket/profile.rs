@@ -6,6 +6,7 @@ use std::io::{ErrorKind, Read};
 
 use super::config::BucketConfig;
 use super::credentials::{CredentialSource, access_keys};
+use super::settings_error::ProfileError;
 
 const FILE_MAX: u64 = 4 << 20;
 
@@ -19,15 +20,17 @@ pub(super) struct Profile {
 }
 
 /// A missing file counts as empty.
-fn read_text(path: &str) -> Result<String, String> {
+fn read_text(path: &str) -> Result<String, ProfileError> {
     let mut bytes = Vec::new();
     match File::open(path).and_then(|file| file.take(FILE_MAX + 1).read_to_end(&mut bytes)) {
-        Err(e) if e.kind() != ErrorKind::NotFound => Err(format!("{path} is unreadable: {e}")),
-        Ok(size) if size as u64 > FILE_MAX => Err(format!("{path} is larger than 4 MiB")),
+        Err(e) if e.kind() != ErrorKind::NotFound => {
+            Err(ProfileError::Unreadable(path.to_owned(), e))
+        }
+        Ok(size) if size as u64 > FILE_MAX => Err(ProfileError::TooLarge(path.to_owned())),
         _ => String::from_utf8(bytes)
             .ok()
             .filter(|text| !text.contains('\0'))
-            .ok_or_else(|| format!("{path} is not UTF-8 text; save it as UTF-8")),
+            .ok_or_else(|| ProfileError::NotText(path.to_owned())),
     }
 }
 
@@ -81,7 +84,7 @@ impl Profile {
         }
     }
 
-    pub(super) fn read(&self) -> Result<ProfileValues, String> {
+    pub(super) fn read(&self) -> Result<ProfileValues, ProfileError> {
         let Self {
             name,
             config,
@@ -97,22 +100,25 @@ impl Profile {
         }
         values.extend(section(&read_text(credentials)?, name));
         match values.is_empty() {
-            true => Err(format!(
-                "there is no profile {name:?} in {credentials} or {config}"
-            )),
+            true => Err(ProfileError::NotFound {
+                name: name.clone(),
+                credentials: credentials.clone(),
+                config: config.clone(),
+            }),
             false => Ok(values),
         }
     }
 
     /// The keys or the command that the files hold now.
-    pub(super) fn source(&self) -> Result<CredentialSource, String> {
+    pub(super) fn source(&self) -> Result<CredentialSource, ProfileError> {
         let (name, mut values) = (&self.name, self.read()?);
         // Ignoring one of these would sign requests as a different identity.
         for key in ["role_arn", "sso_session", "sso_start_url"] {
             if values.contains_key(key) {
-                return Err(format!(
-                    "profile {name:?} sets {key}, which is not supported; use a profile with credential_process"
-                ));
+                return Err(ProfileError::Unsupported {
+                    name: name.clone(),
+                    key,
+                });
             }
         }
         if let Some(key) = values.remove("aws_access_key_id")
@@ -121,8 +127,9 @@ impl Profile {
             let token = values.remove("aws_session_token");
             return Ok(CredentialSource::Fixed(access_keys(key, secret, token)));
         }
-        values.remove("credential_process").map(CredentialSource::Process).ok_or_else(|| {
-            format!("profile {name:?} needs aws_access_key_id and aws_secret_access_key, or credential_process")
-        })
+        values
+            .remove("credential_process")
+            .map(CredentialSource::Process)
+            .ok_or_else(|| ProfileError::NoKeys(name.clone()))
     }
 }

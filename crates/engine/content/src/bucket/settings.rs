@@ -11,9 +11,12 @@ use super::config::{ADDRESSING, BucketConfig, CREDENTIALS_URL, PROFILE};
 use super::credentials::{CredentialCache, CredentialSource, access_keys};
 use super::endpoint::CredentialEndpoint;
 use super::profile::{Profile, ProfileValues};
+use super::settings_error::BucketSettingsError;
 
 /// Returns the source, and the profile's settings if a profile applies.
-fn credential_source(config: &BucketConfig) -> Result<(CredentialSource, ProfileValues), String> {
+fn credential_source(
+    config: &BucketConfig,
+) -> Result<(CredentialSource, ProfileValues), BucketSettingsError> {
     let name = config.get(PROFILE).or_else(|| config.get("AWS_PROFILE"));
     let profile = Profile::new(name.as_deref().unwrap_or("default"), config);
     if let Some(url) = config.get(CREDENTIALS_URL) {
@@ -29,13 +32,13 @@ fn credential_source(config: &BucketConfig) -> Result<(CredentialSource, Profile
     {
         let secret = config
             .get("AWS_SECRET_ACCESS_KEY")
-            .ok_or("AWS_SECRET_ACCESS_KEY is not set")?;
+            .ok_or(BucketSettingsError::MissingSecretKey)?;
         let keys = access_keys(key, secret, config.get("AWS_SESSION_TOKEN"));
         return Ok((CredentialSource::Fixed(keys), ProfileValues::new()));
     }
     profile.source().map_err(|why| match name {
-        Some(_) => why,
-        None => format!("neither AWS_ACCESS_KEY_ID nor --bucket-credentials-url is set, and {why}"),
+        Some(_) => BucketSettingsError::Profile(why),
+        None => BucketSettingsError::NoCredentials(why),
     })?;
     let values = profile.read()?;
     Ok((CredentialSource::Profile(profile), values))
@@ -63,7 +66,7 @@ impl Bucket {
     ///
     /// # Errors
     /// If a setting is invalid or there is no source of credentials.
-    pub fn new(text: &str, config: &BucketConfig) -> Result<Self, String> {
+    pub fn new(text: &str, config: &BucketConfig) -> Result<Self, BucketSettingsError> {
         let (source, profile) = credential_source(config)?;
         let setting = |names: [&str; 2], key: &str| {
             names
@@ -82,7 +85,7 @@ impl Bucket {
         let whole = text.strip_prefix("s3://").map_or(text.to_owned(), |rest| {
             format!("{}/{rest}", endpoint.trim_end_matches('/'))
         });
-        let wrong = || "expected s3://NAME/PREFIX or https://HOST/NAME/PREFIX".to_owned();
+        let wrong = || BucketSettingsError::InvalidUrl;
         let mut url = Url::parse(&whole).map_err(|_| wrong())?;
         let (name, encoded_prefix) = split_path(&url).ok_or_else(wrong)?;
         // Escapes that are not UTF-8 stay as they are written.
@@ -97,14 +100,8 @@ impl Bucket {
         let style = match addressing.as_deref() {
             None | Some("path" | "auto") => UrlStyle::Path,
             Some("virtual") if url.domain().is_some() => UrlStyle::VirtualHost,
-            Some("virtual") => {
-                return Err("virtual-host addressing needs a host name; use --bucket-addressing=path with an IP address".to_owned());
-            }
-            Some(other) => {
-                return Err(format!(
-                    "unknown addressing style {other:?}: expected path or virtual"
-                ));
-            }
+            Some("virtual") => return Err(BucketSettingsError::VirtualHostWithoutName),
+            Some(other) => return Err(BucketSettingsError::UnknownAddressing(other.to_owned())),
         };
         let bucket = rusty_s3::Bucket::new(url, style, name, region).map_err(|_| wrong())?;
         let checksums = config

@@ -5,7 +5,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use tempfile::TempDir;
 
-use super::{Bucket, BucketConfig};
+use super::{Bucket, BucketConfig, BucketSettingsError};
 
 const KEYS: &str = "aws_access_key_id = first\naws_secret_access_key = secret\n";
 const KEY_VARIABLES: [(&str, &str); 2] =
@@ -23,7 +23,7 @@ fn config(variables: &[(&str, &str)]) -> BucketConfig {
     variables.iter().map(owned).collect()
 }
 
-fn open(home: &TempDir, variables: &[(&str, &str)]) -> Result<Bucket, String> {
+fn open(home: &TempDir, variables: &[(&str, &str)]) -> Result<Bucket, BucketSettingsError> {
     let home = [("HOME", home.path().to_str().unwrap())];
     Bucket::new("s3://data/team", &config(&[&home, variables].concat()))
 }

@@ -1,6 +1,8 @@
 //! Signs and sends one message in the Standard Webhooks format, so existing libraries can verify
 //! it.
 
+use std::io;
+
 use aws_lc_rs::hmac;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -30,11 +32,11 @@ pub(super) fn secret_name(name: &Name) -> String {
     format!("of webhook {name}")
 }
 
-pub(super) async fn destination(url: &str, allow_private: bool) -> Result<Destination, String> {
-    let url = url::Url::parse(url).map_err(|e| e.to_string())?;
+pub(super) async fn destination(url: &str, allow_private: bool) -> io::Result<Destination> {
+    let url = url::Url::parse(url).map_err(io::Error::other)?;
     prism_spawn::blocking(move || Destination::lookup(url, allow_private))
         .await
-        .map_err(|e| e.to_string())?
+        .map_err(io::Error::other)?
 }
 
 /// The id of the job or sandbox that an event is about.
@@ -47,7 +49,7 @@ pub(super) async fn send(app: &App, hook: &WebhookRecord, event: EventView) -> C
     let PostResponse {
         status,
         retry_after,
-    } = post(app, hook, event).await.map_err(CallFailure::later)?;
+    } = post(app, hook, event).await?;
     let message = match status {
         200..300 => return Ok(()),
         300..400 => format!("the endpoint returned {status}, and redirects are not followed"),
@@ -61,12 +63,15 @@ pub(super) async fn send(app: &App, hook: &WebhookRecord, event: EventView) -> C
     })
 }
 
-async fn post(app: &App, hook: &WebhookRecord, event: EventView) -> Result<PostResponse, String> {
+async fn post(app: &App, hook: &WebhookRecord, event: EventView) -> CallOutcome<PostResponse> {
     let key = app
         .control
         .unseal(&hook.namespace, &secret_name(&hook.name), &hook.sealed)
-        .await?;
-    let (id, body) = compose(app, hook, event).await?;
+        .await
+        .map_err(CallFailure::later)?;
+    let (id, body) = compose(app, hook, event)
+        .await
+        .map_err(CallFailure::later)?;
     let time = (crate::listener::leader_router::now().0 / 1000).to_string();
     let signed = [format!("{id}.{time}.").as_bytes(), &body].concat();
     let signature = STANDARD.encode(hmac::sign(
@@ -80,13 +85,16 @@ async fn post(app: &App, hook: &WebhookRecord, event: EventView) -> Result<PostR
         ("webhook-signature", format!("v1,{signature}")),
     ];
     let allow_private = app.control.read(|s| s.webhook_allows_private(hook)).await;
-    let endpoint = destination(&hook.url, allow_private).await?;
+    let endpoint = destination(&hook.url, allow_private)
+        .await
+        .map_err(CallFailure::later)?;
     // Use a dedicated thread, because shutdown would wait for the runtime's blocking threads.
     let (sender, receiver) = tokio::sync::oneshot::channel();
     std::thread::Builder::new()
         .spawn(move || sender.send(endpoint.post(&headers, &body)))
-        .map_err(|e| e.to_string())?;
-    receiver.await.map_err(|e| e.to_string())?
+        .map_err(CallFailure::later)?;
+    let response = receiver.await.map_err(CallFailure::later)?;
+    response.map_err(CallFailure::later)
 }
 
 /// Returns the message ID and body for an event.
@@ -94,7 +102,7 @@ async fn compose(
     app: &App,
     hook: &WebhookRecord,
     event: EventView,
-) -> Result<(String, Vec<u8>), String> {
+) -> serde_json::Result<(String, Vec<u8>)> {
     let job = |s: &State| {
         Some(crate::api_jobs::jobs::view(
             s,
@@ -138,7 +146,6 @@ async fn compose(
         sandbox,
         workload,
         text,
-    })
-    .map_err(|e| e.to_string())?;
+    })?;
     Ok((id, body))
 }

@@ -8,7 +8,9 @@ use openraft::raft::{AppendEntriesRequest, VoteRequest};
 use prism_raft::RaftStore;
 use prism_raft::internals::{LeaderId, LogId, RaftRequest, RaftResponse};
 
-use crate::servers::{Servers, has_key, put, wait_for_convergence, wait_for_leader, wait_until};
+use crate::servers::{
+    TestCluster, has_key, put, wait_for_convergence, wait_for_leader, wait_until,
+};
 
 fn copy_dir(from: &Path, to: &Path) {
     std::fs::create_dir(to).unwrap();
@@ -22,12 +24,12 @@ fn copy_dir(from: &Path, to: &Path) {
 }
 
 /// Copies the directory of an idle server.
-fn take_snapshot(servers: &Servers, server: u64) {
+fn take_snapshot(servers: &TestCluster, server: u64) {
     let root = servers.dir.path();
     copy_dir(&root.join(server.to_string()), &root.join("snapshot"));
 }
 
-async fn stop_and_revert(servers: &Servers, server: u64) {
+async fn stop_and_revert(servers: &TestCluster, server: u64) {
     servers.stop(server).await;
     let root = servers.dir.path();
     std::fs::remove_dir_all(root.join(server.to_string())).unwrap();
@@ -35,8 +37,8 @@ async fn stop_and_revert(servers: &Servers, server: u64) {
 }
 
 /// Three servers that have the key `late`, and a snapshot of one from before that key.
-async fn cluster_with_snapshot_of(server: u64) -> (Servers, Vec<Arc<RaftStore>>) {
-    let servers = Servers::new();
+async fn cluster_with_snapshot_of(server: u64) -> (TestCluster, Vec<Arc<RaftStore>>) {
+    let servers = TestCluster::new();
     let (stores, leadership) = servers.three().await;
     put(&stores[0], leadership.fence, "early").await.unwrap();
     wait_for_convergence(&stores).await;
@@ -72,8 +74,8 @@ async fn a_reverted_leader_does_not_resume_its_term() {
 
 /// Stopped servers, of which only the first has the key `late`: the second has lost it, and the
 /// third was down.
-async fn stopped_with_one_copy() -> Servers {
-    let servers = Servers::new();
+async fn stopped_with_one_copy() -> TestCluster {
+    let servers = TestCluster::new();
     let (stores, leadership) = servers.three().await;
     wait_for_convergence(&stores).await;
     servers.stop(3).await;
@@ -122,7 +124,7 @@ async fn a_server_with_the_only_copy_of_a_write_refuses_a_leader_without_it() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_server_votes_only_for_a_candidate_with_every_entry_known_to_be_committed() {
-    let servers = Servers::new();
+    let servers = TestCluster::new();
     let store = servers.start(2).await;
     let entry = |index| {
         let leader_id = LeaderId {
@@ -153,7 +155,7 @@ async fn a_server_votes_only_for_a_candidate_with_every_entry_known_to_be_commit
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_leader_knows_why_a_server_is_unreachable() {
-    let servers = Servers::new();
+    let servers = TestCluster::new();
     let (stores, _leadership) = servers.three().await;
     servers.net.isolate(3);
     let error = || stores.iter().take(2).find_map(|it| it.peer_error("at-3"));

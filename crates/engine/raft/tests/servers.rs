@@ -13,13 +13,13 @@ use tokio::task::JoinHandle;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-pub struct Servers {
+pub struct TestCluster {
     pub net: Arc<Net>,
     pub dir: tempfile::TempDir,
     pub log_bytes: u64,
 }
 
-impl Servers {
+impl TestCluster {
     pub fn new() -> Self {
         Self {
             net: Arc::default(),
@@ -123,7 +123,7 @@ pub async fn wait_for_convergence(stores: &[Arc<RaftStore>]) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn failover_keeps_acknowledged_writes_and_rejects_the_old_fence() {
-    let servers = Servers::new();
+    let servers = TestCluster::new();
     let (stores, first) = servers.three().await;
     for n in 0..100 {
         put(&stores[0], first.fence, &format!("k{n}"))
@@ -162,7 +162,7 @@ async fn failover_keeps_acknowledged_writes_and_rejects_the_old_fence() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_partitioned_leader_loses_leadership_and_its_uncommitted_writes() {
-    let servers = Servers::new();
+    let servers = TestCluster::new();
     let (stores, mut first) = servers.three().await;
     servers.net.isolate(1);
     wait_until("its streams to end", || {
@@ -192,7 +192,7 @@ async fn a_partitioned_leader_loses_leadership_and_its_uncommitted_writes() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn writes_stop_without_quorum_and_resume_when_it_returns() {
-    let servers = Servers::new();
+    let servers = TestCluster::new();
     let (stores, first) = servers.three().await;
     servers.stop(2).await;
     servers.stop(3).await;
@@ -209,7 +209,7 @@ async fn writes_stop_without_quorum_and_resume_when_it_returns() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_late_joiner_gets_a_snapshot_and_survives_a_full_restart() {
-    let mut servers = Servers::new();
+    let mut servers = TestCluster::new();
     servers.log_bytes = 64 << 10;
     let (stores, first) = servers.three().await;
     let value = "v".repeat(8 << 10);
@@ -242,7 +242,7 @@ async fn a_late_joiner_gets_a_snapshot_and_survives_a_full_restart() {
 /// log, the others could not elect a leader without it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leadership_transfer_waits_for_a_pending_membership_change() {
-    let servers = Servers::new();
+    let servers = TestCluster::new();
     let one = servers.start(1).await;
     one.readdress(1, "at-1").await.unwrap();
     let leadership = one.lead().await.unwrap();
@@ -282,7 +282,7 @@ async fn leadership_transfer_waits_for_a_pending_membership_change() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leadership_is_transferred_and_the_old_leader_is_removed() {
-    let servers = Servers::new();
+    let servers = TestCluster::new();
     let (stores, mut first) = servers.three().await;
     stores[0].hand_over().await;
     tokio::time::timeout(TIMEOUT, first.lost()).await.unwrap();
@@ -301,7 +301,7 @@ async fn leadership_is_transferred_and_the_old_leader_is_removed() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stream_that_is_meant_for_another_server_is_refused() {
-    let servers = Servers::new();
+    let servers = TestCluster::new();
     let one = servers.start(1).await;
     let (near, far) = tokio::io::duplex(1 << 16);
     let store = one.clone();
@@ -342,7 +342,7 @@ async fn a_stream_that_is_meant_for_another_server_is_refused() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn recovery_makes_the_survivor_the_only_voter_and_keeps_its_data() {
     for log_bytes in [64 << 20, 64 << 10] {
-        let mut servers = Servers::new();
+        let mut servers = TestCluster::new();
         servers.log_bytes = log_bytes;
         let (stores, first) = servers.three().await;
         let value = "v".repeat(4 << 10);
@@ -399,7 +399,7 @@ async fn recovery_makes_the_survivor_the_only_voter_and_keeps_its_data() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn open_offline_rejects_a_missing_or_foreign_store() {
-    let servers = Servers::new();
+    let servers = TestCluster::new();
     let one = servers.start(1).await;
     drop(one);
     servers.stop(1).await;
@@ -416,7 +416,7 @@ async fn open_offline_rejects_a_missing_or_foreign_store() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_is_elected_when_connecting_takes_longer_than_a_vote() {
-    let servers = Servers::new();
+    let servers = TestCluster::new();
     let (stores, first) = servers.three().await;
     wait_for_convergence(&stores).await;
     // A vote times out after 225 ms.

@@ -6,7 +6,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use prism_client::Failover;
+use prism_client::FailoverSettings;
 use prism_fs::AtomicWrite;
 use prism_types::Name;
 use serde::{Deserialize, Serialize};
@@ -65,12 +65,12 @@ pub fn forget(context: &Name) {
 }
 
 /// The failover settings, unless the user has asked for one particular address.
-pub fn failover(target: &Target, notify: fn(&str)) -> Option<Failover> {
+pub fn failover(target: &Target, notify: fn(&str)) -> Option<FailoverSettings> {
     let path = path(target.context.as_ref().filter(|_| target.fails_over)?)?;
     let all = context::load(&context::path().ok()?).ok()?;
     let addresses = all.contexts.into_values().map(|it| it.api);
     let api = target.api.clone();
-    Some(Failover {
+    Some(FailoverSettings {
         saved: load(&path, &api),
         // The user already sends a token to each of these.
         trusted_plain: addresses

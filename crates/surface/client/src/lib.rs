@@ -32,7 +32,7 @@ pub use requests::Paged;
 pub use stream::{ByteStream, EventStream, Lines};
 pub use target::{CurrentTarget, Target, TargetName};
 pub use tls::{TlsOptions, pin};
-pub use transport::{Client, Failover};
+pub use transport::{Client, FailoverSettings};
 
 /// What a call answers.
 pub type Result<T, E = ClientError> = std::result::Result<T, E>;

@@ -10,7 +10,7 @@ use prism_api::EventView;
 use prism_api::agent::{STREAM_STATE_HEADER, StreamState};
 use serde::de::DeserializeOwned;
 
-use crate::transport::{Responder, SILENT};
+use crate::transport::{RespondingServer, SILENT};
 use crate::{Client, Result};
 
 /// Maximum line length, in bytes.
@@ -34,7 +34,7 @@ impl ByteStream {
         let step_state =
             header(STREAM_STATE_HEADER).and_then(|text| StreamState::from_header(text.as_bytes()));
         let attempt = header("x-attempt").and_then(|text| text.parse().ok());
-        let responder = response.extensions().get::<Responder>();
+        let responder = response.extensions().get::<RespondingServer>();
         Self {
             server: responder.map_or(client.address(), |it| &it.0).to_owned(),
             client,

@@ -18,7 +18,7 @@ use hyper::Uri;
 use hyper::header::HeaderValue;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use prism_api::ApiRequest;
-pub use servers::Failover;
+pub use servers::FailoverSettings;
 use servers::ServerList;
 use silence::LastHeard;
 
@@ -35,13 +35,13 @@ pub(crate) const SILENT: &str = "the server stopped answering";
 
 /// The address of the server that sent a response.
 #[derive(Clone, Debug)]
-pub(crate) struct Responder(pub String);
+pub(crate) struct RespondingServer(pub String);
 
 /// The extra time that reads wait during a server outage, and a callback that reports the wait.
 type OutagePolicy = (Duration, fn(&str, &ClientError));
 type Pool = hyper_util::client::legacy::Client<Connector, Full<Bytes>>;
 
-/// A client of one server, or with [`Failover`] of all servers of its cluster. Cheap to clone; clones share connections.
+/// A client of one server, or with [`FailoverSettings`] of all servers of its cluster. Cheap to clone; clones share connections.
 #[derive(Clone, Debug)]
 pub struct Client {
     inner: Arc<Inner>,
@@ -146,7 +146,7 @@ impl Client {
     /// Learns the cluster's servers, and uses another one when the current one fails. Call it
     /// before the first request.
     #[must_use]
-    pub fn with_failover(mut self, failover: Failover) -> Self {
+    pub fn with_failover(mut self, failover: FailoverSettings) -> Self {
         let servers = ServerList::new(self.address().to_owned(), Some(failover));
         self.inner = self.fresh_state(Arc::new(servers), self.inner.timeout);
         self

@@ -5,14 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use prism_api::{Role, routes};
-use prism_client::{Client, ClientError, Failover};
+use prism_client::{Client, ClientError, FailoverSettings};
 use tokio::net::TcpSocket;
 
 use crate::lossy::{LossyProxy, Rule};
 
 fn client(first: SocketAddr, second: SocketAddr, token: &str) -> Client {
     let second = vec![format!("http://{second}")];
-    let failover = Failover {
+    let failover = FailoverSettings {
         saved: second.clone(),
         trusted_plain: second,
         save: Arc::new(|_| {}),

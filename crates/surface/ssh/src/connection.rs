@@ -13,6 +13,7 @@ use tokio_util::task::TaskTracker;
 
 /// Interval between checks that the target still runs.
 const STATUS_INTERVAL: Duration = Duration::from_secs(2);
+/// How long sessions get to send the cause of a disconnection to their client.
 const REPORT_TIME: Duration = Duration::from_millis(500);
 
 pub(crate) struct Connection {

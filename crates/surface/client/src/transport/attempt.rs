@@ -10,7 +10,7 @@ use hyper::{Request, Response};
 use prism_api::{ErrorBody, Replay, SERVERS_HEADER};
 use prism_types::{Outcome, Reason};
 
-use super::{Call, Client, Responder, SILENT, clear_text_error};
+use super::{Call, Client, RespondingServer, SILENT, clear_text_error};
 use crate::ClientError;
 use crate::tls::{TlsFailure, find_tls_failure};
 
@@ -126,7 +126,7 @@ impl Client {
                 }
                 response
                     .extensions_mut()
-                    .insert(Responder(server.to_owned()));
+                    .insert(RespondingServer(server.to_owned()));
                 Ok(response)
             }
             None => Err(AttemptError {

@@ -21,7 +21,7 @@ const CHECK_TIMEOUT: Duration = CONNECT_TIMEOUT.saturating_add(Duration::from_mi
 const HEALTH_BYTES_MAX: usize = 64 << 10;
 
 /// The result of a health check.
-pub(super) enum Health {
+pub(super) enum ServerHealth {
     /// The server is the leader, or can forward to it.
     Ready,
     /// The server has no leader, or its disk is full.
@@ -34,7 +34,7 @@ pub(super) enum Health {
     Failed(String),
 }
 
-impl Health {
+impl ServerHealth {
     /// Why the server did not answer.
     pub(super) fn failure(&self) -> Option<&str> {
         match self {
@@ -45,39 +45,39 @@ impl Health {
 }
 
 impl Client {
-    pub(super) async fn check_health(&self, server: &str) -> Health {
+    pub(super) async fn check_health(&self, server: &str) -> ServerHealth {
         let checked = timeout(CHECK_TIMEOUT, Box::pin(self.request_health(server))).await;
-        let health = checked.unwrap_or_else(|_| Health::Failed("timed out".to_owned()));
+        let health = checked.unwrap_or_else(|_| ServerHealth::Failed("timed out".to_owned()));
         if health.failure().is_none() {
             self.inner.last_heard.record();
         }
         health
     }
 
-    async fn request_health(&self, server: &str) -> Health {
+    async fn request_health(&self, server: &str) -> ServerHealth {
         let target = routes::Health.query("always", true).untyped().target();
         let response = match Request::get(format!("{server}{target}")).body(Full::default()) {
             Ok(request) => self.inner.pool.request(request).await,
-            Err(e) => return Health::Failed(e.to_string()),
+            Err(e) => return ServerHealth::Failed(e.to_string()),
         };
         let response = match response {
             Ok(response) => response,
             Err(e) if find_tls_failure(&e).is_some() => {
-                return Health::Failed("TLS verification failed".to_owned());
+                return ServerHealth::Failed("TLS verification failed".to_owned());
             }
-            Err(e) if e.is_connect() => return Health::Unreachable(root_cause(&e)),
-            Err(e) => return Health::Failed(root_cause(&e)),
+            Err(e) if e.is_connect() => return ServerHealth::Unreachable(root_cause(&e)),
+            Err(e) => return ServerHealth::Failed(root_cause(&e)),
         };
         let status = response.status().as_u16();
         let body = Limited::new(response.into_body(), HEALTH_BYTES_MAX).collect();
         let body = body.await.unwrap_or_default().to_bytes();
         match serde_json::from_slice::<HealthView>(&body) {
-            Ok(view) if view.ready => Health::Ready,
-            Ok(_) => Health::NotReady,
+            Ok(view) if view.ready => ServerHealth::Ready,
+            Ok(_) => ServerHealth::NotReady,
             Err(_) if matches!(status, 502..=504) => {
-                Health::Failed(format!("a proxy returned {status}"))
+                ServerHealth::Failed(format!("a proxy returned {status}"))
             }
-            Err(_) => Health::Foreign,
+            Err(_) => ServerHealth::Foreign,
         }
     }
 
@@ -86,8 +86,8 @@ impl Client {
     pub(super) async fn check_servers<'a>(
         &'a self,
         preferred: &'a str,
-        wanted: fn(&Health) -> bool,
-    ) -> Vec<(&'a str, Health)> {
+        wanted: fn(&ServerHealth) -> bool,
+    ) -> Vec<(&'a str, ServerHealth)> {
         let check = |server: &'a str| async move { (server, self.check_health(server).await) };
         let mut pending = FuturesUnordered::from_iter([check(preferred)]);
         let mut results = Vec::new();
@@ -111,13 +111,14 @@ impl Client {
         if servers.is_confirmed() || !servers.can_fail_over() {
             return Ok(current);
         }
-        let results = Box::pin(self.check_servers(current, |it| matches!(it, Health::Ready))).await;
-        let rank = |(server, health): &(&str, Health)| match (health, *server == current) {
-            (Health::Ready, _) => Some(0),
-            (Health::NotReady | Health::Foreign, true) => Some(1),
-            (Health::NotReady, false) => Some(2),
+        let results =
+            Box::pin(self.check_servers(current, |it| matches!(it, ServerHealth::Ready))).await;
+        let rank = |(server, health): &(&str, ServerHealth)| match (health, *server == current) {
+            (ServerHealth::Ready, _) => Some(0),
+            (ServerHealth::NotReady | ServerHealth::Foreign, true) => Some(1),
+            (ServerHealth::NotReady, false) => Some(2),
             // The request itself gets more time, or a more exact error.
-            (Health::Failed(_), true) => Some(3),
+            (ServerHealth::Failed(_), true) => Some(3),
             _ => None,
         };
         let ranked = results.iter().filter_map(|it| Some((rank(it)?, it.0)));
@@ -132,7 +133,7 @@ impl Client {
 }
 
 /// Gives the cause for `current`, followed by those for the other servers.
-pub(super) fn describe_failures(current: &str, results: &[(&str, Health)]) -> String {
+pub(super) fn describe_failures(current: &str, results: &[(&str, ServerHealth)]) -> String {
     let (mut own, mut others) = ("", Vec::new());
     for (server, health) in results {
         let why = health.failure().unwrap_or("not a Prism server");

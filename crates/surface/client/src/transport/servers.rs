@@ -13,7 +13,7 @@ type SaveServers = Arc<dyn Fn(&[String]) + Send + Sync>;
 
 /// Lets a client use any server of its cluster.
 #[derive(Clone)]
-pub struct Failover {
+pub struct FailoverSettings {
     /// The servers that an earlier client has learned.
     pub saved: Vec<String>,
     /// The `http://` addresses that may receive the token. Nothing proves who listens at such an
@@ -25,14 +25,14 @@ pub struct Failover {
     pub notify: fn(&str),
 }
 
-prism_types::opaque_debug!(Failover, saved);
+prism_types::opaque_debug!(FailoverSettings, saved);
 
 /// Addresses are never removed, so that a position keeps its meaning: the given address comes
 /// first, then the saved ones, then those that the cluster has reported to this client.
 #[derive(Debug)]
 pub struct ServerList {
     first: String,
-    failover: Option<Failover>,
+    failover: Option<FailoverSettings>,
     learned: OnceLock<Vec<String>>,
     current: AtomicUsize,
     /// Whether the current server was chosen by a probe and has not failed since.
@@ -41,7 +41,7 @@ pub struct ServerList {
 
 impl ServerList {
     /// Without `failover`, the list never has more than `first`.
-    pub fn new(first: String, failover: Option<Failover>) -> Self {
+    pub fn new(first: String, failover: Option<FailoverSettings>) -> Self {
         Self {
             first,
             failover,

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::Client;
-use super::selection::{Health, describe_failures};
+use super::selection::{ServerHealth, describe_failures};
 use crate::ClientError;
 
 /// How long a request or stream waits in silence before its server is checked.
@@ -73,7 +73,7 @@ impl Client {
         if self.check_health(server).await.failure().is_none() {
             return false;
         }
-        let is_ready = |health: &Health| matches!(health, Health::Ready);
+        let is_ready = |health: &ServerHealth| matches!(health, ServerHealth::Ready);
         let results = self.check_servers(server, is_ready).await;
         results
             .iter()

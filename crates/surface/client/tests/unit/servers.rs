@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use prism_client::Failover;
+use prism_client::FailoverSettings;
 use prism_client::internals::ServerList;
 
 const LOCAL: [&str; 3] = [
@@ -14,7 +14,7 @@ const LOCAL: [&str; 3] = [
 /// Trusts the first two addresses of [`LOCAL`].
 fn list(first: &str, saved: &[&str]) -> ServerList {
     let owned = |all: &[&str]| all.iter().map(|it| (*it).to_owned()).collect();
-    let failover = Failover {
+    let failover = FailoverSettings {
         saved: owned(saved),
         trusted_plain: owned(&LOCAL[..2]),
         save: Arc::new(|_| {}),

@@ -41,6 +41,10 @@ class Handler(BaseHTTPRequestHandler):
         if "list-type" in query:
             return 200, listing(query)
         file = Path(path.lstrip("/"))
+        if self.command == "GET" and Path("read-outage").exists():
+            with open("failed-downloads", "a") as log:
+                print(path, file=log)
+            return 500, b""
         if self.command == "PUT":
             if Path("read-only").exists():
                 return 403, b""

@@ -51,6 +51,35 @@ prismctl sandbox snapshot rm base; same "$(find $objects/snapshots -type f)" ''"
     );
 }
 
+/// `outlasts COMMAND` runs a command through an outage of more requests than a brief retry makes.
+const OUTAGE: &str = r#"has_failed() { [ "$(wc -l < ~/failed-downloads)" -ge 7 ]; }
+outlasts() { touch ~/read-outage; "$@" & soon has_failed; rm ~/read-outage; wait $!; }
+"#;
+
+#[test]
+#[long]
+fn an_input_outlasts_an_outage() {
+    bash(&format!(
+        "{OUTAGE}{}",
+        r#"echo 1 > $objects/inputs/default/a; server
+outlasts job 'inputs: [a]' 'retries: 0' 'command: grep 1 a'
+grep 'inputs of job .*waiting for the bucket' ./*.log"#
+    ));
+}
+
+#[test]
+#[long]
+fn a_snapshot_download_outlasts_an_outage() {
+    bash(&format!(
+        "{OUTAGE}{}",
+        r#"server; worker far; far=$!; prismctl node cordon first
+prismctl sandbox create --name box; prismctl sandbox snapshot box --name base; prismctl sandbox rm box
+kill -9 $far; soon prismctl node rm far; prismctl node uncordon first; prismctl sandbox snapshot --ls
+outlasts prismctl sandbox create --snapshot base --name twin
+prismctl sandbox exec twin -- true"#
+    ));
+}
+
 #[test]
 fn an_input_that_is_newer_than_its_job_causes_a_warning() {
     bash(

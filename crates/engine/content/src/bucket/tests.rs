@@ -75,7 +75,7 @@ fn missing_credentials_are_an_error_that_names_the_cause() {
         ("[default]\nregion = a", "aws_access_key_id"),
     ] {
         let error = open(&home(config), &[]).unwrap_err();
-        assert!(error.contains(cause), "{error}");
+        assert!(error.to_string().contains(cause), "{error}");
     }
 }
 

@@ -140,8 +140,7 @@ impl NodeRpc for Service {
             ExecInfo { sandbox, exec, wait } => self.exec_info(sandbox, exec, wait),
             EnterTask { task, point } => self.blocking(move |s| entered_tasks::enter(s, task, point)),
             Execs { sandbox } => self.execs(sandbox),
-            ExecInput { sandbox, exec, data, eof, position } =>
-                self.exec_input(sandbox, InputChunk { exec, data, eof, position }),
+            ExecInput { sandbox, exec, data, eof, position } => self.exec_input(sandbox, InputChunk { exec, data, eof, position }),
             ExecSignal { sandbox, exec, signal } => self.exec_signal(sandbox, exec, signal),
             ExecResize { sandbox, exec, rows, columns } => self.exec_resize(sandbox, exec, rows, columns),
             Output { of, stream, offset, max, wait } => self.read_output(of, stream, offset, max, wait),
@@ -151,10 +150,8 @@ impl NodeRpc for Service {
             Conditions {} => std::future::ready(Ok(prism_background::node_conditions().list())),
             LoadingInstances {} => std::future::ready(Ok(self.shared.loading.list())),
             LogList { owners, seen } => self.list_logs(owners, seen),
-            LogSeek { range, filter, tail } =>
-                self.read_log(*range, filter, move |log, matcher| log.seek(matcher, tail)),
-            LogLines { range, filter, max } =>
-                self.read_log(*range, filter, move |log, matcher| log.page(matcher, max)),
+            LogSeek { range, filter, tail } => self.read_log(*range, filter, move |log, matcher| log.seek(matcher, tail)),
+            LogLines { range, filter, max } => self.read_log(*range, filter, move |log, matcher| log.page(matcher, max)),
             LogCopyRead { range } => self.read_log_copy(*range),
             LogCopyWrite { range, block } => self.write_log_copy(*range, block),
             ReadMeters {} => crate::metering::read_all(&self.shared),

@@ -63,7 +63,7 @@ fn an_input_outlasts_an_outage() {
         "{OUTAGE}{}",
         r#"echo 1 > $objects/inputs/default/a; server
 outlasts job 'inputs: [a]' 'retries: 0' 'command: grep 1 a'
-grep 'inputs of job .*waiting for the bucket' ./*.log"#
+grep 'inputs of job .*waiting for the bucket' ~/first.log"#
     ));
 }
 

@@ -4,8 +4,9 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use prism_background::{CallFailure, LoopRunner};
+use prism_lifecycle::SavedInstance;
 use prism_protocol::data_tasks::child::BUCKET_OUTAGE_LIMIT;
-use prism_types::{Backoff, ConditionKind, Id, InstanceId};
+use prism_types::{Backoff, ConditionKind};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
@@ -19,10 +20,13 @@ const BACKOFF: Backoff = Backoff::from_millis(500, 10_000);
 /// Returns `None` if the start was cancelled.
 pub(super) async fn run(
     shared: &Arc<WorkerShared>,
-    (instance, snapshot): (InstanceId, Id),
+    record: &SavedInstance,
     queue: &Semaphore,
     cancel: &CancellationToken,
 ) -> Option<Result<(), String>> {
+    let (instance, Some(Ok(snapshot))) = (record.id, record.spec.snapshot().map(str::parse)) else {
+        return Some(Ok(()));
+    };
     let key = ConditionKind::NodeMaintenance.of(&format!("snapshot of instance {instance}"));
     let mut runner = LoopRunner::on_node(key)
         .with_backoff(BACKOFF)

@@ -6,7 +6,7 @@ use prism_driver::{DiskSource, StagedInstance};
 use prism_lifecycle::{Input, SavedInstance, StartRequest};
 use prism_spec::ImageRef;
 use prism_telemetry::trace::Span;
-use prism_types::{BootMs, Env, InstanceId};
+use prism_types::{BootMs, Env};
 use tokio::sync::{Semaphore, oneshot};
 use tokio_util::sync::CancellationToken;
 
@@ -37,9 +37,8 @@ pub(super) async fn run(
         return Ok(());
     }
     crate::log_history::before_start(&shared, &record).await;
-    inherit_files(&shared, &record, &cancel)
-        .await
-        .ok_or_else(cancelled)??;
+    let inherited = inherit_files(&shared, &record, &cancel).await;
+    inherited.ok_or_else(cancelled)??;
     let lease = await_lease(&shared, &record, &cancel).await?;
     let (loading, mut _admission) = (shared.loading.enter(id), None);
     if spec.attached.needs_staging() || !spec.is_sandbox() {
@@ -55,15 +54,9 @@ pub(super) async fn run(
     }
     let router_losses = shared.membership.router_losses();
     let (source, queue) = choose_queue(&shared, registered, &record);
-    if let (Some(Ok(snapshot)), DiskSource::Empty) = (spec.snapshot().map(str::parse), &staged.disk)
-    {
-        let download = Box::pin(snapshot_download::run(
-            &shared,
-            (id, snapshot),
-            queue,
-            &cancel,
-        ));
-        download.await.ok_or_else(cancelled)??;
+    if spec.snapshot().is_some() && staged.disk == DiskSource::Empty {
+        let download = snapshot_download::run(&shared, &record, queue, &cancel);
+        Box::pin(download).await.ok_or_else(cancelled)??;
     }
     let has_moved = matches!(staged.disk, DiskSource::Snapshot(_));
     let needs_io =
@@ -181,10 +174,8 @@ async fn check_and_fetch(
     crate::storage::check_host_access(&shared.config, spec)?;
     let mut trees = Some(StagedInputs::default());
     if !spec.is_sandbox() {
-        let (_span, _loading) = (
-            Span::child("instance.fetch"),
-            shared.loading.enter(record.id),
-        );
+        let _span = Span::child("instance.fetch");
+        let _loading = shared.loading.enter(record.id);
         let fetched = cancel.run_until_cancelled(Box::pin(fetch::run(shared, registered, record)));
         trees = fetched.await.transpose()?;
     }

@@ -23,6 +23,9 @@ const WARNINGS: &[&str] = &["warn!", "error!"];
 
 /// The loops that run no rounds, as `PATH:FUNCTION`, each with the way that its failures show.
 const EXCEPTIONS: &[&str] = &[
+    // These accept through `AcceptRetry`. Their timeout belongs to one connection.
+    "crates/engine/telemetry/src/listener.rs:serve_worker_metrics",
+    "crates/plane/cluster/src/bootstrap/polling.rs:serve",
     // These pump one connection or listener. A failure resets the connection or drops a datagram.
     "crates/engine/proxy/src/tcp/mod.rs:serve",
     "crates/engine/proxy/src/udp/mod.rs:serve",

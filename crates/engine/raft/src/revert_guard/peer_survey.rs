@@ -20,13 +20,20 @@ use crate::raft::{LogId, Types, Vote};
 /// A voter that does not answer within this time counts as down.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 
-type NewestEntry = Shared<BoxFuture<'static, Option<LogId>>>;
+/// A result is reused for this many times as long as it took to obtain. A survey that waits for a
+/// dead voter outlasts its vote, so the next election needs its result. A quick one is repeated,
+/// because it may have failed only while this server was still starting.
+const REUSE_FACTOR: u32 = 20;
+
+/// The newest entry of the voters that answered, and when that result expires.
+type SurveyResult = (Option<LogId>, Instant);
+type SharedSurvey = Shared<BoxFuture<'static, SurveyResult>>;
 
 pub(super) struct PeerSurvey {
     status: OnceLock<watch::Receiver<RaftStatus>>,
-    /// A survey that waits for a dead voter outlasts its vote, so the next election reuses it.
-    latest: Mutex<Option<(Instant, NewestEntry)>>,
-    lifetime: Duration,
+    latest: Mutex<Option<SharedSurvey>>,
+    /// Longer than the pause between two elections.
+    reuse_max: Duration,
 }
 
 prism_types::opaque_debug!(PeerSurvey);
@@ -36,12 +43,17 @@ pub(super) fn is_question(request: &VoteRequest<Types>) -> bool {
     request.last_log_id.is_none()
 }
 
+fn has_expired(survey: &SharedSurvey) -> bool {
+    let result = survey.clone().now_or_never();
+    result.is_some_and(|(_, expiry)| expiry <= Instant::now())
+}
+
 impl PeerSurvey {
     pub(super) fn new(election_timeout_ms: u64) -> Self {
         Self {
             status: OnceLock::new(),
             latest: Mutex::default(),
-            lifetime: ANSWER_TIMEOUT + 4 * Duration::from_millis(election_timeout_ms),
+            reuse_max: 4 * Duration::from_millis(election_timeout_ms),
         }
     }
 
@@ -50,22 +62,35 @@ impl PeerSurvey {
     }
 
     /// The newest entry of the other voters that answer.
-    pub(super) fn newest_entry(&self, network: &Network) -> NewestEntry {
-        let mut latest = self.latest.lock();
-        latest.take_if(|(started, _)| started.elapsed() > self.lifetime);
-        let (_, newest) = latest.get_or_insert_with(|| (Instant::now(), self.start(network)));
-        newest.clone()
+    pub(super) async fn newest_entry(&self, network: &Network) -> Option<LogId> {
+        self.current(network).await.0
     }
 
-    fn start(&self, network: &Network) -> NewestEntry {
+    fn current(&self, network: &Network) -> SharedSurvey {
+        let mut latest = self.latest.lock();
+        latest.take_if(|survey| has_expired(survey));
+        latest.get_or_insert_with(|| self.start(network)).clone()
+    }
+
+    /// Runs in a task, which outlasts a vote that times out.
+    fn start(&self, network: &Network) -> SharedSurvey {
         let servers = self.status.get().map(|it| it.borrow().servers.clone());
         let voters = servers
             .into_iter()
             .flatten()
             .filter(|it| it.voter && it.number != network.me);
         let answers = join_all(voters.map(|voter| ask(network.clone(), voter)));
-        let survey = prism_spawn::task(async move { answers.await.into_iter().max().flatten() });
-        survey.map(Result::unwrap_or_default).boxed().shared()
+        let reuse_max = self.reuse_max;
+        let survey = prism_spawn::task(async move {
+            let started = Instant::now();
+            let newest = answers.await.into_iter().max().flatten();
+            let reuse = (started.elapsed() * REUSE_FACTOR).min(reuse_max);
+            (newest, Instant::now() + reuse)
+        });
+        survey
+            .map(|it| it.unwrap_or((None, Instant::now())))
+            .boxed()
+            .shared()
     }
 }
 

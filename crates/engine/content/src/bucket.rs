@@ -8,6 +8,7 @@ mod endpoint;
 mod process;
 mod profile;
 mod settings;
+mod settings_error;
 #[cfg(test)]
 mod tests;
 mod upload;
@@ -25,6 +26,7 @@ use crate::error::invalid;
 pub use config::{BucketConfig, BucketOptions};
 use credentials::CredentialCache;
 pub use download::DownloadSummary;
+pub use settings_error::{BucketSettingsError, ProfileError};
 
 const SIGNED_FOR: Duration = Duration::from_secs(3_600);
 const LIST_PAGES_MAX: usize = 100_000;
@@ -69,10 +71,10 @@ impl Bucket {
         self.bucket.object_url(&self.prefix).to_string()
     }
 
-    /// Repeats each request for up to `limit` while the bucket is unavailable.
+    /// Repeats each request through `retry` while the bucket is unavailable.
     #[must_use]
-    pub fn with_outage_wait(mut self, limit: Duration) -> Self {
-        self.outage = Some(Arc::new(OutageRetry::new(limit)));
+    pub fn with_outage_wait(mut self, retry: OutageRetry) -> Self {
+        self.outage = Some(Arc::new(retry));
         if let Some(legacy) = &mut self.legacy {
             legacy.outage.clone_from(&self.outage);
         }

@@ -94,6 +94,7 @@ pub(crate) struct WorkerShared {
     pub(crate) data_requester: staging::data_requester::DataRequester,
     pub(crate) write_gate: crate::data_tasks::write_gate::WriteGate,
     pub(crate) data_tasks: crate::data_tasks::DataTasks,
+    pub(crate) loading: crate::instances::LoadingInstances,
     pub(crate) readers: crate::instances::Readers,
     pub(crate) channels: crate::channels::Channels,
     pub(crate) entered_tasks: crate::entered_tasks::EnteredTasks,
@@ -142,6 +143,7 @@ impl WorkerShared {
             build_calls: crate::builds::BuildCalls::default(),
             data_requester,
             write_gate: Default::default(),
+            loading: Default::default(),
             data_tasks: Default::default(),
             config,
             runtime,
@@ -440,13 +442,11 @@ impl Worker {
             let Some((instances, mut statuses)) = self.instances.open_session().await else {
                 return self.instances.assert_alive();
             };
-            match self.opening_message(end.supports_resume, instances) {
-                Ok(greeting) => self.reports.open(greeting),
-                Err(e) => {
-                    tracing::warn!(error = %e, "cannot start a session yet: the runtime did not list its runs");
-                    return;
-                }
-            }
+            let greeting = self.opening_message(end.supports_resume, instances);
+            let Some(greeting) = report_greeting(greeting) else {
+                return;
+            };
+            self.reports.open(greeting);
             self.staging
                 .pending_requests()
                 .for_each(|request| self.reports.push(request));
@@ -596,4 +596,12 @@ fn open_meter(config: &Config) -> Meter {
         config.pressure_memory,
         config.pressure_disk,
     )
+}
+
+/// A session is attempted several times a second, so its failure is logged once, as a condition.
+fn report_greeting<T>(greeting: Result<T, RuntimeError>) -> Option<T> {
+    let greeting = greeting.map_err(|e| format!("the runtime did not list its runs: {e}"));
+    let key = prism_types::ConditionKind::NodeMaintenance.of("session");
+    prism_background::node_conditions().report(key, &greeting);
+    greeting.ok()
 }

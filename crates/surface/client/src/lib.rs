@@ -23,7 +23,7 @@ mod transport;
 pub use channel::Channel;
 pub use error::ClientError;
 pub use events::{Events, EventsQuery};
-pub use exec::{ExecOutput, ExecStream, Execs, exit_status};
+pub use exec::{ExecOutput, ExecStream, Execs, InputState, InputWriter, exit_status};
 pub use file_system::FileSystem;
 pub use legacy::notes::{ViewNotes, message_beam};
 pub use legacy::with_candidate_causes;
@@ -32,7 +32,7 @@ pub use requests::Paged;
 pub use stream::{ByteStream, EventStream, Lines};
 pub use target::{CurrentTarget, Target, TargetName};
 pub use tls::{TlsOptions, pin};
-pub use transport::{Client, Failover};
+pub use transport::{Client, FailoverSettings};
 
 /// What a call answers.
 pub type Result<T, E = ClientError> = std::result::Result<T, E>;

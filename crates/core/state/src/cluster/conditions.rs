@@ -36,13 +36,10 @@ impl State {
 /// These conditions follow from the state alone. They must not linger, because their advice
 /// replaces or deletes data.
 fn is_about_data(condition: &Condition) -> bool {
-    match condition.key.kind {
-        ConditionKind::VolumeUnavailable => condition.severity == ConditionSeverity::Critical,
-        ConditionKind::VolumeRolledBack
-        | ConditionKind::BackupDamaged
-        | ConditionKind::BackupShrank => true,
-        _ => false,
-    }
+    use ConditionKind::{BackupDamaged, BackupShrank, VolumeRolledBack, VolumeUnavailable};
+    let is = |kind: ConditionKind| condition.key.kind == kind.as_str();
+    let is_lost = is(VolumeUnavailable) && condition.severity == ConditionSeverity::Critical;
+    is_lost || is(VolumeRolledBack) || is(BackupDamaged) || is(BackupShrank)
 }
 
 /// Compares one leader's observations with the stored conditions.

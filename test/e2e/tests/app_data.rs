@@ -25,7 +25,8 @@ fn running_app(server: &Server) -> Value {
         "workload": "shop",
         "labels": {"deploy/origin": "test"},
         "command": ["python3", "-c", PROGRAM],
-        "health": {"command": ["test", "-e", "/tmp/ready"], "interval": "100ms"},
+        "health": {"command": ["test", "-e", "/tmp/ready"], "interval": "100ms",
+            "start_interval": "100ms", "start_period": "2m"},
         "update": {"min_healthy": "1ms"},
     });
     apply(server, &spec, &[], 0);

@@ -84,10 +84,10 @@ fn status_from(metrics: &RaftServerMetrics<Types>) -> RaftStatus {
     }
 }
 
-/// Whether this server is the only one in the configuration.
+/// Whether this server is the only one in the configuration. A joining server has none at first.
 pub(crate) fn is_only_server(raft: &Raft, me: u64) -> bool {
     let current = status_from(&raft.server_metrics().borrow_watched());
-    current.servers.iter().all(|s| s.number == me)
+    matches!(current.servers.as_slice(), [only] if only.number == me)
 }
 
 /// Publishes the cluster's status, and enables Raft's timers unless this server is a lone leader.

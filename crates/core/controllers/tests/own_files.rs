@@ -244,3 +244,15 @@ fn a_stopped_app_without_a_database_moves_once_its_node_has_answered() {
     cluster.settle();
     assert_eq!((cluster.ready_on(1), cluster.hold_message()), (1, None));
 }
+
+#[test]
+fn only_a_replica_with_a_database_waits_for_its_offline_node() {
+    for (databases, replacements) in [(&[0][..], 0), (&[], 1)] {
+        let mut cluster = TestCluster::running(&[8, 8], app("a", ""));
+        cluster.find_databases_in(databases);
+        cluster.disconnect(0);
+        cluster.settle();
+        assert_eq!(cluster.ready_on(1), replacements);
+        assert_eq!(cluster.hold_message().is_some(), replacements == 0);
+    }
+}

@@ -9,6 +9,8 @@ use prism_types::ConditionKind;
 use crate::{Control, FileSurvey};
 
 const INTERVAL: Duration = Duration::from_secs(5);
+/// A node that goes offline can no longer be asked, so every replica is surveyed once a minute.
+const FULL_SURVEY_ROUNDS: u32 = 12;
 /// Bounds the size of an instance's record. One database is enough to hold it.
 const STORED_DATABASES_MAX: usize = 8;
 
@@ -17,10 +19,13 @@ pub(crate) async fn run(control: Control) {
     let mut runner = control
         .runner(ConditionKind::ClusterMaintenance.of("held replicas"))
         .every(INTERVAL);
-    loop {
+    for is_full in (0..FULL_SURVEY_ROUNDS).map(|round| round == 0).cycle() {
         runner.pause().await;
         let round = async {
-            let due = control.read(State::replicas_to_survey).await;
+            let due = match is_full {
+                true => control.read(State::reachable_protected_replicas).await,
+                false => control.read(State::replicas_to_survey).await,
+            };
             // A replica without an answer stays held, and its condition says so.
             let _repeated_next_round = record_databases(&control, &due).await;
             control.read(State::held_replica_conditions).await

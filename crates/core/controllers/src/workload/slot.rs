@@ -217,6 +217,10 @@ impl<'a> WorkloadReconciler<'a> {
             && !self.awaits_lost_data(slot.number)
             && (slot.active == 0 || !self.strategy.stops_first(self.spec))
             && slot.disconnected.iter().all(|i| i.node != slot.node)
+            && !slot
+                .disconnected
+                .iter()
+                .any(|i| self.state.is_held_offline(i))
     }
 
     pub(super) fn create_replica(&mut self, survey: &InstanceSurvey<'_>, slot: &ReplicaSlot<'_>) {

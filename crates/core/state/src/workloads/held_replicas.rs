@@ -38,6 +38,21 @@ impl State {
             && self.protected(instance).is_some()
     }
 
+    /// Whether a replica with a database is on an offline node. A replacement would start without
+    /// that database, and the node would delete it when it returns.
+    pub fn is_held_offline(&self, instance: &InstanceRecord) -> bool {
+        instance.disconnected && instance.has_known_database() && self.is_held_replica(instance)
+    }
+
+    /// All replicas that could be held, and whose nodes can be asked.
+    pub fn reachable_protected_replicas(&self) -> Vec<DiscardedReplica> {
+        self.app_code_workloads()
+            .flat_map(|it| self.instances_of(it.id))
+            .filter(|it| !it.disconnected)
+            .filter_map(|it| Some(self.protected(it)?.0))
+            .collect()
+    }
+
     fn app_code_workloads(&self) -> impl Iterator<Item = &WorkloadRecord> {
         let runs_code = |id| self.workload_spec(id).is_some_and(|it| it.runs_app_code());
         self.workloads()
@@ -144,6 +159,10 @@ fn describe_hold(
         Some(format!(
             "keeps machine {name} in its pool, and loses its files when that machine reaches its max_lifetime at {}",
             leaves.utc()
+        ))
+    } else if instance.disconnected && instance.has_known_database() {
+        Some(format!(
+            "is not replaced while node {name}, which has its files, is offline; if that node is gone for good, run `prismctl node rm {name}`"
         ))
     } else if instance.state == InstanceState::Pending {
         Some(format!(

@@ -183,7 +183,14 @@ fn mark_orphans(state: &State, newest_first: &mut [BackupRecord]) {
             let is_newer =
                 state.data_node(subject).is_some() && state.data_since(subject) > Some(backup.time);
             let is_gone = state.last_data_node(subject).is_none();
-            backup.is_final |= is_newer || is_gone;
+            // A copy from a move that the state forgot has a new record, but this backup's generation.
+            let is_same = match (subject, state.data_node(subject)) {
+                (DataSubject::Volume(key), Some(node)) => state
+                    .volume_on(key, node)
+                    .is_some_and(|it| (1..=it.backup_generation).contains(&backup.generation)),
+                _ => false,
+            };
+            backup.is_final |= (is_newer && !is_same) || is_gone;
         }
     }
 }

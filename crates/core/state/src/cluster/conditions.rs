@@ -77,9 +77,7 @@ impl ConditionTracker {
             let delay = match state.conditions.get(key).map(|it| &it.condition) {
                 Some(old) if old == new => continue,
                 Some(old) if is_about_data(old) => 0,
-                Some(old) if old.severity >= new.severity => {
-                    MESSAGE_INTERVAL
-                }
+                Some(old) if old.severity >= new.severity => MESSAGE_INTERVAL,
                 _ if new.severity == ConditionSeverity::Critical => 0,
                 _ => RAISE_DELAY,
             };

@@ -105,7 +105,11 @@ async fn wait_elected(
                     }
                     Err(why) => return Err(why),
                 };
-                let message = why.to_string();
+                // The advice in `ControlError::Store` is for a store that has failed for good.
+                let message = match &why {
+                    ControlError::Store(cause) => cause.to_string(),
+                    other => other.to_string(),
+                };
                 if message != last_error {
                     tracing::info!(
                         why = message,

@@ -19,13 +19,10 @@ impl State {
         };
         if volume.state == VolumeState::Lost {
             let subject = DataSubject::Volume(volume.key.clone());
-            if self
-                .operations_on(&subject)
-                .any(|it| !it.kind.sources().is_empty())
-            {
-                return Some(key().warning("it is lost, and is being restored from a backup"));
-            }
-            return Some(key().critical(self.lost_volume_message(&volume.key)?));
+            let mut operations = self.operations_on(&subject);
+            let is_being_restored = operations.any(|it| !it.kind.sources().is_empty());
+            let message = self.lost_volume_message(&volume.key)?;
+            return (!is_being_restored).then(|| key().critical(message));
         }
         let node = self.node(volume.node)?.record();
         (volume.is_available() && node.state == NodeState::Offline)

@@ -55,6 +55,18 @@ export function property(object: object, key: string): unknown {
   return Object.hasOwn(object, key) ? (object as Record<string, unknown>)[key] : undefined;
 }
 
+/** A record's key, or a position among the items of another container. */
+export type Path = (string | number)[];
+
+function child(object: object, key: string | number): unknown {
+  if (typeof key === "string") return property(object, key);
+  return Array.isArray(object) ? object[key] : itemsOf(object)[key];
+}
+
+export function valueAt(root: object, path: Path): unknown {
+  return path.reduce<unknown>((object, key) => (kindOf(object) ? child(object as object, key) : undefined), root);
+}
+
 /** Tells only primitives apart. */
 export function summary(items: unknown[]): string {
   return digest(items.map((item) => (Object(item) === item ? [] : [typeof item, String(item)]))).slice(0, 6);

@@ -2,13 +2,13 @@
 //
 // Unlike a `Change`, an edit keeps the identity of the objects that it moves, because the turn may still refer to them.
 
-import { define, fill, itemsOf, kindOf, property, summary } from "./containers.ts";
+import { type Path, define, fill, hasItems, itemsOf, kindOf, property, summary, valueAt } from "./containers.ts";
 import { type Json, decode } from "./values.ts";
 
-/** A record's key, or a position among the items of another container. */
-export type Path = (string | number)[];
+/** An object in the variables of the step or fiber `of`. */
+export type Outside = Readonly<{ of: string; path: Path }>;
 /** A primitive, an object that existed before the edit, a new object, or the second occurrence of a new one. */
-export type Item = { value: Json } | { at: Path } | { create: Json; items?: Item[] } | { again: number };
+export type Item = { value: Json } | { at: Path } | { create: Json; items?: Item[]; outside?: Outside } | { again: number };
 /** Replaces or deletes a record's property, or replaces the end of a container. `old` and `now` summarize that part. */
 export type Part = { at: Path; old: string; now: string } & ({ key: string; item?: Item } | { keep: number; items: Item[] });
 
@@ -17,9 +17,17 @@ export type Edit = { parts: Part[] } | { lost: string };
 
 const CONFLICT = "a replay cannot repeat a change to it; do not change one property in a step or fiber and in code that runs beside it";
 
-function child(object: object, key: string | number): unknown {
-  if (typeof key === "string") return property(object, key);
-  return Array.isArray(object) ? object[key] : itemsOf(object)[key];
+export function partsOf(edit: Edit): Part[] {
+  return "parts" in edit ? edit.parts : [];
+}
+
+/** Returns the property of the state that a part concerns. The name is empty if the properties have a new order. */
+export function propertyOf(part: Part): string {
+  return String(part.at[0] ?? ("key" in part ? part.key : ""));
+}
+
+export function propertiesOf(edits: Edit[]): string[] {
+  return [...new Set(edits.flatMap(partsOf).map(propertyOf))];
 }
 
 /** Returns a step's result or a fiber's state together with edits. `decode` ignores them. */
@@ -36,11 +44,24 @@ export function recordOf(json: Json | undefined): unknown {
   return (json as { $prism?: unknown } | null | undefined)?.$prism === "edited" ? json : undefined;
 }
 
-/** Repeats an edit, or returns why that fails. With `mayBePresent`, a step that runs again may have repeated it. */
-export function applyEdit(root: object, edit: Edit, { mayBePresent = false } = {}): string | undefined {
+interface ApplyOptions {
+  /** Whether a step that runs again may have repeated the edit. */
+  mayBePresent?: boolean;
+  /** Selects the parts to repeat. */
+  applies?: (part: Part) => boolean;
+  /** Returns an object that may take the place of a copy. */
+  outside?: (location: Outside) => unknown;
+}
+
+/** Repeats an edit, or returns why that fails. */
+export function applyEdit(root: object, edit: Edit, options: ApplyOptions = {}): string | undefined {
+  const { mayBePresent, applies = () => true, outside } = options;
   if ("lost" in edit) return edit.lost;
+  const parts = edit.parts.filter(applies);
+  // `again` counts the objects of all parts.
+  if (parts.length < edit.parts.length && JSON.stringify(parts).includes('{"again":')) return CONFLICT;
   const find = (path: Path): object => {
-    const found = path.reduce<unknown>((object, key) => (kindOf(object) ? child(object as object, key) : undefined), root);
+    const found = valueAt(root, path);
     if (!kindOf(found)) throw new RangeError(CONFLICT);
     return found as object;
   };
@@ -49,9 +70,13 @@ export function applyEdit(root: object, edit: Edit, { mayBePresent = false } = {
     if ("value" in item) return decode(item.value);
     if ("at" in item) return find(item.at);
     if ("again" in item) return created[item.again];
-    const object = decode(item.create) as object;
+    const [copy, own] = [decode(item.create) as object, item.outside && outside?.(item.outside)];
+    const fits = kindOf(own) === kindOf(copy) && (own as Partial<Buffer>).byteLength === (copy as Partial<Buffer>).byteLength;
+    const object = fits ? (own as object) : copy;
     created.push(object);
-    if (item.items) fill(object, item.items.map(build));
+    // The step may have changed the object too. A frozen one is always equal.
+    const items = item.items?.map(build) ?? itemsOf(copy);
+    if (!hasItems(object, items)) fill(object, items);
     return object;
   };
   const found = (part: Part): string | undefined => {
@@ -60,11 +85,11 @@ export function applyEdit(root: object, edit: Edit, { mayBePresent = false } = {
     return items.length < part.keep ? undefined : summary(items.slice(part.keep));
   };
   try {
-    if (edit.parts.some((part) => found(part) !== part.old)) {
-      return mayBePresent && edit.parts.every((part) => found(part) === part.now) ? undefined : CONFLICT;
+    if (parts.some((part) => found(part) !== part.old)) {
+      return mayBePresent && parts.every((part) => found(part) === part.now) ? undefined : CONFLICT;
     }
     // All paths must be resolved before the first object changes.
-    const writes = edit.parts.map((part): (() => void) => {
+    const writes = parts.map((part): (() => void) => {
       const target = find(part.at);
       if (!("key" in part)) return fill.bind(null, target, [...itemsOf(target).slice(0, part.keep), ...part.items.map(build)]);
       return part.item ? define.bind(null, target, part.key, build(part.item)) : () => void Reflect.deleteProperty(target, part.key);

@@ -2,27 +2,42 @@
 //
 // The code that precedes the first read of the fiber's `state` runs again in a replay. Its edits are therefore left out,
 // and the others are repeated at that read. Without such a read, they are repeated when the fiber begins.
+// `fiber-heads.ts` checks the one-time code that follows.
 
 import { isDeepStrictEqual } from "node:util";
 
 import type { Change } from "./changes.ts";
+import type { Closure } from "./closures.ts";
 import { fill, itemsOf, kindOf, property } from "./containers.ts";
-import { type Edit, applyEdit, recordOf, withEdits } from "./edits.ts";
+import { type Edit, type Part, applyEdit, propertiesOf, propertyOf, recordOf, withEdits } from "./edits.ts";
+import { type Head, recordHead, recordedHead, summarizeCall, summarizeEdits } from "./fiber-heads.ts";
 import type { Scope } from "./scope.ts";
-import { Shadow } from "./shadow.ts";
+import { type Locate, Shadow, outsideOf } from "./shadow.ts";
 import type { StashFields } from "./stashes.ts";
 import type { TurnEdits } from "./turn-edits.ts";
-import { type Json, VALUE_BYTES_MAX } from "./values.ts";
+import { type Json, VALUE_BYTES_MAX, decode, encode } from "./values.ts";
+import type { Stash } from "./wire.ts";
 
 // The stashes of an agent share 24 MiB, and the actor's state may need 16.
 const BYTES_MAX = 4 << 20;
 const COMPACT_BYTES_MIN = 16 << 10;
+// A marker's name has one bit for each.
+const ONCE_MAX = 30;
+const STASH = "prism.stash";
+const AMBIGUOUS =
+  "a replay runs the start of its fiber again, and cannot tell whether the stash has that change; " +
+  "change it before the fiber, or after the loop's first step";
 
-interface Stored {
-  edits: Edit[];
+/** The fields that a stash has beside its edits. */
+interface Header {
   atRead: boolean;
-  /** The properties that have grown in a head. */
-  growing: string[];
+  /** The properties that the fiber has changed, and those that only its first head has. */
+  owned: string[];
+  once: string[];
+  /** The call that ended the first head. */
+  opening: string;
+  /** Whether only the head after the stash can show that the preamble is no part of the loop. */
+  needsMarker: boolean;
 }
 
 /** The fields of a `stash` call. `commit` continues from them, once Prism has stored them. */
@@ -31,13 +46,21 @@ export interface FiberStash {
   commit(): void;
 }
 
+function copyOf(value: unknown): unknown {
+  try {
+    return decode(encode(value, ""));
+  } catch {
+    return Symbol("unequal to any value");
+  }
+}
+
 const bytesOf = (value: unknown) => Buffer.byteLength(JSON.stringify(value));
 
-/** A head is the code from the start of the fiber, or from a stash, up to the next step or action. */
 export class FiberEdits {
   readonly #turn: TurnEdits;
-  readonly #scope: Scope;
-  readonly #isResumed: boolean;
+  scope: Scope;
+  readonly #header: Header;
+  readonly #closure: Closure;
   readonly #recent: Shadow;
   /** The state before the first edit, until other code changes it. Its difference replaces a list that has doubled. */
   #first: Shadow | undefined;
@@ -49,25 +72,34 @@ export class FiberEdits {
   #compactedBytes = 0;
   #unrestored: Edit[];
   #isInside = true;
-  #isAtRead: boolean;
   #awaitsFirstRead: boolean;
-  #head: { amounts: Map<string, number>; hasRead: boolean } | undefined;
-  #restoredGrowth = new Map<string, number>();
+  #head: { edits: Edit[]; hasRead: boolean } | undefined = { edits: [], hasRead: false };
+  /** The number of stashes, or at least 2 if the fiber has continued from one. */
+  #stashes: number;
+  /** Set during the head of a replay. `restored` has the contents that the stash gave each property. */
+  #resuming: { expected: Head | undefined; restored: Map<string, unknown>; isInSetup: boolean } | undefined;
+  /** The number of items that the stash added to arrays. */
+  readonly #added = new Map<string, number>();
   readonly #withheld: { items: unknown[]; start: number; added: unknown[] }[] = [];
-  readonly #growing: Set<string>;
 
-  constructor(turn: TurnEdits, scope: Scope, stash: Json | undefined) {
-    const { edits = [], atRead = false, growing = [] } = (recordOf(stash) ?? {}) as Partial<Stored>;
-    [this.#turn, this.#scope, this.#isResumed] = [turn, scope, stash !== undefined];
-    [this.#unrestored, this.#isAtRead, this.#growing] = [[...edits], atRead, new Set(growing)];
+  constructor(turn: TurnEdits, scope: Scope, stash: Stash | undefined, closure: Closure) {
+    const record = recordOf(stash?.state) as (Header & { edits: Edit[] }) | undefined;
+    const { edits = [], atRead = false, owned = [], once = [], opening = "", needsMarker = false } = record ?? {};
+    [this.#turn, this.scope, this.#unrestored, this.#stashes] = [turn, scope, [...edits], record ? 2 : 0];
+    [this.#header, this.#closure] = [{ atRead, owned, once, opening, needsMarker }, closure];
     [this.#recent, this.#first] = [new Shadow(turn.state), new Shadow(turn.state)];
-    this.#awaitsFirstRead = !this.#isResumed || atRead;
-    this.#head = { amounts: this.#amounts(), hasRead: false };
+    this.#awaitsFirstRead = !record || atRead;
+    if (stash && record) this.#resuming = { expected: recordedHead(scope, stash.number), restored: new Map(), isInSetup: false };
     if (!atRead) this.#restore();
   }
 
+  readonly #locate: Locate = (object, isInState) => {
+    const path = this.#closure.pathOf(object, isInState);
+    return path && { of: this.scope.path, path };
+  };
+
   #contains(prefix: string): boolean {
-    return prefix.startsWith(this.#scope.prefix);
+    return prefix.startsWith(this.scope.prefix);
   }
 
   /** Notes that code in the scope with this prefix is about to run. */
@@ -79,10 +111,17 @@ export class FiberEdits {
 
   /** Returns whether the fiber has made a new edit. */
   #flush(): boolean {
-    const edit = this.#recent.edit();
-    if (edit && this.#isInside) this.#add(edit);
-    else if (edit) this.#first = undefined;
-    return edit !== undefined && this.#isInside;
+    const edit = this.#recent.edit(this.#locate);
+    if (edit && !this.#isInside) this.#first = undefined;
+    if (!edit || !this.#isInside) return false;
+    this.#add(edit);
+    if (this.#head) this.#head.edits.push(edit);
+    else this.#noteRepeated(propertiesOf([edit]));
+    return true;
+  }
+
+  #noteRepeated(properties: string[]): void {
+    this.#header.once = this.#header.once.filter((key) => !properties.includes(key));
   }
 
   #add(edit: Edit): void {
@@ -100,63 +139,103 @@ export class FiberEdits {
     if (!this.#head || this.#head.hasRead) return;
     this.#head.hasRead = true;
     if (this.#awaitsFirstRead) {
-      this.#flush();
-      [this.#awaitsFirstRead, this.#isAtRead, this.#preamble] = [false, true, this.#edits];
-      this.#replace([]);
-      if (this.#preamble.length > 0) this.#first = new Shadow(this.#turn.state);
-      this.#head.amounts = this.#amounts();
-      this.#restore();
+      this.#endPreamble();
       this.#withhold(state);
     } else if (this.#preamble.length > 0 && this.#flush()) {
       // The loop changes the actor's state before it reads its own, so the first such edit was no preamble.
-      if (this.#isResumed) this.#lose("a loop changes it before it reads its fiber's state; read that first");
       this.#replace([...this.#preamble, ...this.#edits]);
-      [this.#preamble, this.#isAtRead, this.#first] = [[], false, undefined];
+      [this.#preamble, this.#header.atRead, this.#first] = [[], false, undefined];
     }
   }
 
-  /** Notes a step, an action or a stash in `scope`. */
-  noteCall(scope: Scope): void {
-    if (!this.#head || !this.#contains(scope.prefix)) return;
+  #endPreamble(): void {
+    this.#flush();
+    [this.#awaitsFirstRead, this.#header.atRead, this.#preamble] = [false, true, this.#edits];
+    this.#replace([]);
+    if (this.#preamble.length > 0) this.#first = new Shadow(this.#turn.state);
     this.#restore();
-    for (const [key, growth] of this.#growth()) {
-      const isDoubled = !this.#growing.has(key) && growth === this.#restoredGrowth.get(key) && !this.#arrayAt(key);
-      if (isDoubled) this.#lose(`a stash has already restored ${key}; do not rebuild it from the fiber's state`);
-      this.#growing.add(key);
-    }
+  }
+
+  /** Notes a step, an action, a stash or an inner fiber in `scope`. No name stands for the fiber's end. */
+  noteCall(scope: Scope, name = ""): void {
+    if (!this.#head || !this.#contains(scope.prefix)) return;
+    if (this.#resuming && this.#awaitsFirstRead) this.#endPreamble();
     for (const { items, start, added } of this.#withheld.splice(0)) {
       const isRebuilt = isDeepStrictEqual(items.slice(start, start + added.length), added);
       if (!isRebuilt) fill(items, items.slice(0, start).concat(added, items.slice(start)));
     }
-    [this.#head, this.#awaitsFirstRead] = [undefined, false];
-    this.#restoredGrowth.clear();
+    const [call, header, resuming] = [summarizeCall(name), this.#header, this.#resuming];
+    if (resuming?.expected && resuming.expected.call !== call && name && name !== STASH) {
+      // The steps before the loop run again too, so the head lasts until the loop's first step.
+      if ((resuming.isInSetup ||= call === header.opening)) return;
+    }
+    this.#flush();
+    const { edits } = this.#head;
+    if (!header.opening) [header.opening, header.once] = [call, propertiesOf(edits).filter(Boolean).slice(0, ONCE_MAX)];
+    else if (resuming) this.#checkHead(edits, resuming.expected, resuming.restored);
+    else this.#recordHead(edits, call, !name);
+    [this.#head, this.#resuming, this.#awaitsFirstRead] = [undefined, undefined, false];
   }
 
+  #recordHead(edits: Edit[], call: string, isLast: boolean): void {
+    const [{ owned, once, opening, needsMarker }, changed] = [this.#header, propertiesOf(edits)];
+    // After a single iteration, nothing shows whether the first head belonged to the loop.
+    const isUnproven = isLast && this.#stashes === 1;
+    const skipped = once.reduce((bits, key, at) => (isUnproven || changed.includes(key) ? bits : bits | (1 << at)), 0);
+    if (skipped || needsMarker || owned.some((key) => call !== opening || changed.includes(key))) {
+      recordHead(this.scope, { skipped, call, edits: summarizeEdits(edits, owned) });
+    }
+    this.#noteRepeated(changed);
+  }
+
+  #checkHead(edits: Edit[], expected: Head | undefined, restored: Map<string, unknown>): void {
+    const [{ owned, needsMarker }, skipped, all] = [this.#header, this.#skipped(), propertiesOf(edits)];
+    const touched = all.filter((key) => owned.includes(key) && !skipped.includes(key));
+    const changed = touched.filter((key) => !isDeepStrictEqual(property(this.#turn.state, key), restored.get(key)));
+    const isRight = expected
+      ? [touched, changed].some((keys) => summarizeEdits(edits, keys) === expected.edits)
+      : changed.length === 0 && !needsMarker;
+    const missing = skipped.filter((key) => !all.includes(key));
+    const [key] = [...missing, ...changed, ...propertiesOf(this.#preamble), ...owned];
+    if (missing.length > 0 || !isRight) this.#lose(`${key ?? "state"}: ${AMBIGUOUS}`);
+    this.#noteRepeated(changed);
+  }
+
+  /** Returns the properties that only one-time code has changed. A replay leaves them to that code. */
+  #skipped(): string[] {
+    return this.#header.once.filter((_, at) => ((this.#resuming?.expected?.skipped ?? 0) >> at) & 1);
+  }
+
+  /** The retry of an enclosing step continues the fiber, and after a failure also its head. */
   close(): void {
-    this.noteCall(this.#scope);
-    if (!(this.#scope.attempt && this.#scope.stash)) this.#turn.fibers.delete(this.#scope.path);
+    if (this.scope.attempt && this.scope.stash) return;
+    if (this.scope.stash) this.noteCall(this.scope);
+    this.#turn.fibers.delete(this.scope.path);
   }
 
   stash(state: Json): FiberStash {
-    this.noteCall(this.#scope);
+    this.noteCall(this.scope, STASH);
     this.#flush();
-    this.#compact(Math.min(BYTES_MAX, VALUE_BYTES_MAX - bytesOf([state, ...this.#growing]) - 1000));
+    const owned = [...new Set([...this.#header.owned, ...propertiesOf([...this.#preamble, ...this.#edits.slice(this.#stored)])])];
+    const needsMarker = this.#stashes === 0 && this.#preamble.length > 0;
+    const header = { ...Object.assign(this.#header, { owned, needsMarker }) };
+    this.#compact(Math.min(BYTES_MAX, VALUE_BYTES_MAX - bytesOf([state, header]) - 1000));
     const [edits, keep] = [[...this.#edits], this.#stored];
     for (const edit of edits.slice(keep)) this.#turn.checkRecordable(edit);
     const commit = () => {
       this.#stored = edits.length || undefined;
-      this.#head = { amounts: this.#amounts(), hasRead: false };
+      this.#head = { edits: [], hasRead: false };
+      this.#stashes++;
     };
-    const header = { atRead: this.#isAtRead, growing: [...this.#growing] };
-    if (edits.length === 0) return { fields: { state }, commit };
-    if (keep === undefined || !this.#scope.session.hasTurns) return { fields: { state: withEdits(state, { ...header, edits }) }, commit };
+    if (edits.length + this.#preamble.length === 0) return { fields: { state }, commit };
+    if (keep === undefined || !this.scope.session.hasTurns) return { fields: { state: withEdits(state, { ...header, edits }) }, commit };
     const changes = Object.entries({ ...header, value: state }).map(([key, value]): Change => ({ path: [key], value }));
     return { fields: { changes: [...changes, { path: ["edits"], keep, append: edits.slice(keep) }] }, commit };
   }
 
   #compact(bytesMax: number): void {
     if (this.#first && this.#bytes > Math.min(bytesMax, Math.max(COMPACT_BYTES_MIN, 2 * this.#compactedBytes))) {
-      const edit = this.#first.edit({ keep: true });
+      const edit = this.#first.edit(this.#locate, { keep: true });
       this.#replace(edit ? [edit] : []);
     }
     if (this.#edits.length > 0 && this.#bytes > bytesMax) {
@@ -167,12 +246,21 @@ export class FiberEdits {
 
   /** Repeats the stash's edits. The shadow notices them, so the next stash has them too. */
   #restore(): void {
-    if (!this.#head || this.#unrestored.length === 0) return;
-    this.#turn.enter(this.#scope);
-    this.#head.amounts = this.#amounts();
-    for (const edit of this.#unrestored.splice(0)) this.#lose(applyEdit(this.#turn.state, edit));
-    this.#restoredGrowth = this.#growth();
-    this.#head.amounts = this.#amounts();
+    const [{ state }, { owned }, skipped] = [this.#turn, this.#header, this.#skipped()];
+    if (this.#resuming) {
+      this.#turn.enter(this.scope);
+      const lengths = owned.map((key) => this.#arrayAt(key)?.length);
+      const applies = (part: Part) => !skipped.includes(propertyOf(part));
+      for (const edit of this.#unrestored.splice(0)) {
+        this.#lose(applyEdit(state, edit, { applies, outside: outsideOf(state, ({ path }) => this.#closure.at(path)) }));
+      }
+      for (const [at, key] of owned.entries()) {
+        this.#added.set(key, (this.#arrayAt(key)?.length ?? 0) - (lengths[at] ?? Infinity));
+        this.#resuming.restored.set(key, copyOf(property(state, key)));
+      }
+      this.#flush();
+    }
+    this.#head?.edits.splice(0);
   }
 
   #lose(cause: string | undefined): void {
@@ -188,7 +276,7 @@ export class FiberEdits {
    */
   #withhold(state: unknown): void {
     const arrays = [state, ...(kindOf(state) === "Object" ? itemsOf(state as object) : [])].filter((value) => Array.isArray(value));
-    for (const [key, count] of this.#restoredGrowth) {
+    for (const [key, count] of this.#added) {
       const items = this.#arrayAt(key);
       if (!items || count <= 0 || !arrays.some((array) => isDeepStrictEqual(array.slice(-count), items.slice(-count)))) continue;
       this.#withheld.push({ items, start: items.length - count, added: items.splice(-count) });
@@ -198,15 +286,5 @@ export class FiberEdits {
   #arrayAt(key: string): unknown[] | undefined {
     const value = property(this.#turn.state, key);
     return Array.isArray(value) ? value : undefined;
-  }
-
-  #amounts(): Map<string, number> {
-    const amounts = Object.entries(this.#turn.state).map(([key, value]: [string, unknown]) => [key, this.#arrayAt(key)?.length ?? value]);
-    return new Map(amounts.filter((entry): entry is [string, number] => Number.isFinite(entry[1])));
-  }
-
-  #growth(): Map<string, number> {
-    const growth = [...this.#amounts()].map(([key, amount]) => [key, amount - (this.#head?.amounts.get(key) ?? amount)] as const);
-    return new Map(growth.filter(([, amount]) => amount !== 0));
   }
 }

@@ -27,12 +27,13 @@ export function fiber(name: string, initial: unknown, stashing?: (fiber: Fiber<u
   const parent = currentScope();
   const scope = parent.child(parent.claim(name));
   const state = stashing && decode(encode(initial, `${name}: state`));
-  const edits = stashing && scope.turn?.edits.openFiber(scope, scope.session.stashes.get(scope.path));
+  const edits = stashing && scope.turn?.edits.openFiber(scope, scope.session.stashes.get(scope.path), stashing);
   const handle = open(scope, state, commitStash, edits);
   let settled = false;
   const run = async () => {
     try {
       const result = await scope.enter(() => (stashing ? stashing(handle) : (initial as () => unknown)()));
+      if (scope.stash) edits?.noteCall(scope);
       // A stash drops the steps that would make a replay of the fiber end at the same point in a race.
       if (scope.stash && !scope.isCancelled()) await perform(actionCall(scope, "sleep", { for: 0 }, { name: "fiber.end" }), ignore);
       return result;

@@ -1,10 +1,13 @@
 // Describes the changes to an actor's state as edits.
 
-import { commonStart, hasItems, itemsOf, kindOf, pairs, summary } from "./containers.ts";
-import type { Edit, Item, Part, Path } from "./edits.ts";
+import { type Path, commonStart, hasItems, itemsOf, kindOf, pairs, summary } from "./containers.ts";
+import type { Edit, Item, Outside, Part } from "./edits.ts";
 import { encode } from "./values.ts";
 
 const EMPTY: Record<string, object> = { Object: {}, Array: [], Map: new Map(), Set: new Set() };
+
+/** Finds a new object among the program's variables. `isInState` tells the objects that the state had before. */
+export type Locate = (object: unknown, isInState: (value: unknown) => boolean) => Outside | undefined;
 
 /** The items that each object in a state had. */
 export class Shadow {
@@ -14,6 +17,10 @@ export class Shadow {
   constructor(root: object) {
     this.#root = root;
     this.#add([root]);
+  }
+
+  has(value: unknown): boolean {
+    return this.#items.has(value as object);
   }
 
   #add(values: unknown[]): void {
@@ -42,11 +49,11 @@ export class Shadow {
   }
 
   /** Returns the changes since the last call. With `keep`, the next call starts from the same state as this one. */
-  edit({ keep = false } = {}): Edit | undefined {
+  edit(locate: Locate, { keep = false } = {}): Edit | undefined {
     const changed = this.#changed();
     if (changed.size === 0) return undefined;
     try {
-      const parts = this.#parts(changed);
+      const parts = this.#parts(changed, locate);
       return parts.length > 0 ? { parts } : undefined;
     } catch (error) {
       return { lost: `a change to it cannot be recorded: ${(error as Error).message}` };
@@ -55,7 +62,7 @@ export class Shadow {
     }
   }
 
-  #parts(changed: Map<object, unknown[]>): Part[] {
+  #parts(changed: Map<object, unknown[]>, locate: Locate): Part[] {
     const [pathOf, created] = [this.#paths(), new Map<unknown, number>()];
     const describe = (value: unknown): Item => {
       const [kind, at, again] = [kindOf(value), pathOf(value), created.get(value)];
@@ -63,8 +70,9 @@ export class Shadow {
       if (at) return { at };
       if (again !== undefined) return { again };
       created.set(value, created.size);
-      const empty = EMPTY[kind];
-      return empty ? { create: encode(empty, ""), items: itemsOf(value as object).map(describe) } : { create: encode(value, "a value") };
+      const [empty, outside] = [EMPTY[kind], locate(value, (other) => this.has(other))];
+      const item = { create: encode(empty ?? value, "a value"), ...(outside && { outside }) };
+      return empty ? { ...item, items: itemsOf(value as object).map(describe) } : item;
     };
     return [...changed].flatMap(([object, now]): Part[] => {
       const [at, old] = [pathOf(object), this.#items.get(object) ?? []];
@@ -105,4 +113,13 @@ function keepsOrder(old: unknown[], now: unknown[]): boolean {
   const present = new Set(keys);
   const assigned = Object.fromEntries([...pairs(old).filter(([key]) => present.has(key)), ...pairs(now)]);
   return commonStart(Object.keys(assigned), keys) === keys.length;
+}
+
+/** Returns an object from the program's variables, unless this process has it in the state already. */
+export function outsideOf(state: object, find: (location: Outside) => unknown): (location: Outside) => unknown {
+  let shadow: Shadow | undefined;
+  return (location) => {
+    const found = find(location);
+    return found && (shadow ??= new Shadow(state)).has(found) ? undefined : found;
+  };
 }

@@ -54,7 +54,7 @@ export function step<Args extends unknown[], Result>(
     // An omitted argument and `undefined` are the same call.
     const given = encode(args.slice(0, args.findLastIndex((arg) => arg !== undefined) + 1), `${name}: arguments`);
     const preview = () => JSON.stringify(given).slice(1, -1);
-    return record(scope, { input: digest(given), preview }, () => body(...(decode(given) as Args)));
+    return record(scope, { input: digest(given), preview, code: body }, () => body(...(decode(given) as Args)));
   };
 }
 
@@ -62,6 +62,8 @@ export function step<Args extends unknown[], Result>(
 interface StepCall {
   input: string;
   preview: () => string;
+  /** The program's function, whose variables may hold objects that it puts into an actor's state. */
+  code?: unknown;
 }
 
 type Recorder = <Result>(scope: Scope, call: StepCall, body: () => Result) => Pending<Awaited<Result>>;
@@ -97,6 +99,7 @@ export function recorder(name: string, options: StepOptions, { runsProgram = tru
     };
     const run = async () => encode(await body(), "result");
     const edits = runsProgram ? scope.turn?.edits : undefined;
+    edits?.noteFunction(identity.name, call.code);
     return perform(new LocalStep(scope, { request, body: run, timeoutMs, retryOn, edits }), (result) => {
       edits?.restore(scope, identity.name, result);
       return decode(result) as never;

@@ -6,11 +6,13 @@
 import { randomUUID } from "node:crypto";
 import { isDeepStrictEqual } from "node:util";
 
-import { type Edit, applyEdit, recordOf, withEdits } from "./edits.ts";
+import { Closure } from "./closures.ts";
+import { type Edit, type Outside, applyEdit, recordOf, withEdits } from "./edits.ts";
 import { UsageError } from "./errors.ts";
 import { FiberEdits } from "./fiber-edits.ts";
+import { ancestors } from "./history.ts";
 import type { Scope } from "./scope.ts";
-import { Shadow } from "./shadow.ts";
+import { type Locate, Shadow, outsideOf } from "./shadow.ts";
 import { type Json, VALUE_BYTES_MAX } from "./values.ts";
 import type { Stash, StepView } from "./wire.ts";
 
@@ -39,10 +41,13 @@ export class TurnEdits {
   readonly #marked = new Set<string>();
   /** The stash number that each fiber has continued from. */
   readonly #resumed = new Map<string, number>();
-  /** The fibers around the step that ran last. */
+  /** The step that ran last, and the fibers around it. */
+  #step = "";
   #stepFibers: Stashes = {};
   #shadow: Shadow | undefined;
   #running = 0;
+  /** The function of each step that the program waits for. */
+  readonly #functions = new Map<string, unknown>();
   #isInStep = false;
   #error: UsageError | undefined;
 
@@ -57,9 +62,10 @@ export class TurnEdits {
     if (this.#running === 0) return;
     const isInStep = scope.attempt !== undefined;
     const fibers = isInStep ? this.#stashesAround(scope) : this.#stepFibers;
-    if (isInStep === this.#isInStep && isDeepStrictEqual(fibers, this.#stepFibers)) return;
+    const step = scope.attempt?.name ?? this.#step;
+    if (isInStep === this.#isInStep && step === this.#step && isDeepStrictEqual(fibers, this.#stepFibers)) return;
     this.#switchTo(isInStep);
-    this.#stepFibers = fibers;
+    [this.#step, this.#stepFibers] = [step, fibers];
     // The callbacks of timers and sockets have no promise. While a step runs, they count as its code.
     if (!isInStep) queueMicrotask(() => process.nextTick(() => this.#running > 0 && !this.#isInStep && this.#switchTo(true)));
   }
@@ -75,8 +81,33 @@ export class TurnEdits {
   #switchTo(isInStep: boolean): void {
     if (!this.#shadow) this.#shadow = new Shadow(this.state);
     else if (!this.#isInStep) this.#shadow.skip();
-    else this.#note(this.#shadow.edit());
+    else this.#note(this.#shadow.edit(this.#locator()));
     this.#isInStep = isInStep;
+  }
+
+  /** Reads a function's variables only once its step has added an object. */
+  #locator(): Locate {
+    // A replay skips the steps inside a finished one, so the outermost comes first.
+    const steps = [this.#step, ...ancestors(this.#step)].reverse();
+    const closures = new Map<string, Closure>();
+    return (object, isInState) => {
+      for (const of of steps) {
+        const path = this.#closureOf(of, closures)?.pathOf(object, isInState);
+        if (path) return { of, path };
+      }
+      return undefined;
+    };
+  }
+
+  #closureOf(step: string, known: Map<string, Closure>): Closure | undefined {
+    const code = this.#functions.get(step);
+    if (code && !known.has(step)) known.set(step, new Closure(code));
+    return known.get(step);
+  }
+
+  /** Notes the function of a step that the program begins. */
+  noteFunction(step: string, code: unknown): void {
+    this.#functions.set(step, code);
   }
 
   #note(edit: Edit | undefined): void {
@@ -115,10 +146,11 @@ export class TurnEdits {
     if (state === "RUNNING") await connection.send("finish", { name, attempt, effect_key, result: null });
   }
 
-  /** Notes that the program begins a step, an action or a stash. */
+  /** Notes that the program begins a step or an action. */
   noteCall(scope: Scope, name: string | undefined): void {
-    for (const fiber of this.fibers.values()) fiber.noteCall(scope);
-    if (name && scope.session.history.has(`${name}/${UNRECORDED}`)) this.#marked.add(name);
+    if (!name) return;
+    for (const fiber of this.fibers.values()) fiber.noteCall(scope, name);
+    if (scope.session.history.has(`${name}/${UNRECORDED}`)) this.#marked.add(name);
   }
 
   /** Repeats the edits in the result of a step in `scope` that this process has not made. */
@@ -136,6 +168,7 @@ export class TurnEdits {
       // A replay skips the steps inside a finished step, and a stash would drop the edits of steps outside its fiber.
       if (!scope.attempt && around.every((path) => path in fibers)) this.#unconfirmed.delete(id);
     }
+    this.#functions.delete(step);
   }
 
   #repeat(scope: Scope, { edit, fibers }: StepEdit): void {
@@ -143,16 +176,19 @@ export class TurnEdits {
     for (const fiber of this.fibers.values()) fiber.enter(`${innermost}/`);
     const wasInStep = this.#isInStep;
     if (wasInStep) this.#switchTo(false);
-    this.refuse(applyEdit(this.state, edit, { mayBePresent: scope.attempt !== undefined }));
+    const closures = new Map<string, Closure>();
+    const find = ({ of, path }: Outside) => this.#closureOf(of, closures)?.at(path);
+    this.refuse(applyEdit(this.state, edit, { mayBePresent: scope.attempt !== undefined, outside: outsideOf(this.state, find) }));
     if (wasInStep) this.#switchTo(true);
     this.enter(scope);
   }
 
   /** Watches a fiber that may stash. The retry of an enclosing step continues with the same edits. */
-  openFiber(scope: Scope, stash: Stash | undefined): FiberEdits {
+  openFiber(scope: Scope, stash: Stash | undefined, body: unknown): FiberEdits {
     const known = this.fibers.get(scope.path);
-    if (known) return known;
-    const fiber = new FiberEdits(this, scope, stash?.state);
+    if (known) return Object.assign(known, { scope });
+    for (const outer of this.fibers.values()) outer.noteCall(scope, scope.path);
+    const fiber = new FiberEdits(this, scope, stash, new Closure(body));
     this.fibers.set(scope.path, fiber);
     this.#resumed.set(scope.path, stash?.number ?? 0);
     return fiber;

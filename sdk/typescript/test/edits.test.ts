@@ -74,6 +74,15 @@ survives("the identity of objects that a step moves or shares", async (state) =>
   (state.rows[0] as { n: number }).n = 6;
 });
 
+survives("the identity of objects that a step takes from its variables", async (state) => {
+  const [row, table, date] = [{ n: 5 }, { rows: [{ n: 6 }] }, new Date(1)];
+  const helper = () => state.rows.push(...table.rows);
+  await Promise.all([inStep(() => state.rows.push(row) && row.n++ && helper()), inStep(() => inStep(() => (state.date = date)), "outer")]);
+  await sleep("1s");
+  for (const it of [row, ...table.rows]) it.n *= 10;
+  date.setTime(2);
+});
+
 survives("the changes of nested steps, parallel steps and the turn", async (state) => {
   const add = (page: number) => inStep(() => state.pages.push(page) && inStep(() => state.pages.push(-page), "inner"), `add-${page}`);
   await Promise.all([1, 2, 3].map((page) => add(page).then(() => state.count++)));
@@ -99,6 +108,12 @@ survives("the changes of steps that a stash drops", (state) => crawl((page) => i
 
 survives("the changes of code that a stash skips", (state) => crawl(async (page) => ++state.count && state.pages.push(await fetch(page))));
 
+survives("the identity of an object that a fiber takes from its variables", async (state) => {
+  const row = { n: 5 };
+  await crawl((page) => inStep(() => page === 1 && state.rows.push(row)));
+  row.n = 9;
+});
+
 survives("the changes of nested fibers", (state) => crawl(() => crawl(async (page) => state.pages.push(await fetch(page)))));
 
 survives("the changes of parallel fibers", (state) =>
@@ -120,6 +135,38 @@ survives("the changes before a fiber's loop once", (state) =>
     }
   }),
 );
+
+/** A loop with code after the first read of the fiber's state, and at the start of each iteration. */
+const loop = (once: () => unknown, each: (page: number) => unknown, count = PAGES) =>
+  fiber("pages", 0, async (pages) => {
+    const start = pages.state;
+    once();
+    for (let page = start; page < count; page++) {
+      each(page);
+      await pages.stash((await fetch(page)) + 1);
+    }
+  });
+
+survives("the changes after the first read of a fiber's state once", (state) =>
+  loop(
+    () => (state.count += state.rows.push({ n: 2 })),
+    (page) => state.pages.push(page),
+  ),
+);
+
+survives("the change of a loop's only iteration", (state) => loop(Object, () => state.count++, 1));
+
+test("a replay fails the turn if a fiber would miscount", async () => {
+  const twice: Scenario = (state) => loop(() => state.count++, () => state.count++);
+  const beforeEachRead: Scenario = (state) =>
+    fiber("pages", 0, async (pages) => {
+      while (++state.count && pages.state < PAGES) await pages.stash((await fetch(pages.state)) + 1);
+    });
+  for (const scenario of [twice, beforeEachRead]) {
+    assert.match(String(await outcome(scenario, "onMessage", false)), /count: 4/);
+    assert.match(String(await outcome(scenario, "run", true)), /count: a replay runs the start of its fiber again/);
+  }
+});
 
 survives("the changes of a fiber whose edits are compacted", (state) => crawl(async (page) => state.pages.push((state.count = page)), "long", 120));
 

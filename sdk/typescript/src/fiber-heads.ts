@@ -1,0 +1,47 @@
+// Records what the code after a stash did, so that a replay can check the code that it runs instead.
+//
+// A head is the code from the start of a fiber, or from a stash, up to the next step or action. A replay cannot tell the
+// one-time code before a loop from the start of an iteration, and runs both as one head. That is right only if this head
+// changes the state as the head after the stash did.
+
+import { randomUUID } from "node:crypto";
+
+import { type Edit, partsOf, propertyOf } from "./edits.ts";
+import { ignore } from "./errors.ts";
+import type { Scope } from "./scope.ts";
+import { type Json, digest } from "./values.ts";
+
+// Journals hold this label.
+const LABEL = "prism.head";
+
+/** The head after a stash. Bit N of `skipped` stands for the property N in the stash's list `once`. */
+export interface Head {
+  skipped: number;
+  call: string;
+  edits: string;
+}
+
+/** Records a marker. Without it, a replay accepts no change that the marker would allow, so nothing waits for it. */
+export function recordHead({ session, prefix, stash }: Scope, { skipped, call, edits }: Head): void {
+  const name = `${prefix}${LABEL}:${skipped}:${call}:${edits}@${stash}`;
+  const request = { name, stash, skippable: true, cleanup: true, wait: false, sleep: { for: 0 }, token: randomUUID() };
+  session.connection.send("step", request).catch(ignore);
+}
+
+/** Returns the head that followed a fiber's last stash, if it has a marker. */
+export function recordedHead({ session: { history }, prefix }: Scope, stash: number): Head | undefined {
+  const start = `${prefix}${LABEL}:`;
+  const name = [...history.sequences.keys(), ...history.open].find((name) => name.startsWith(start) && name.endsWith(`@${stash}`));
+  const [skipped, call = "", edits = ""] = name?.slice(start.length).split(/[:@]/) ?? [];
+  return name ? { skipped: Number(skipped), call, edits } : undefined;
+}
+
+/** Summarizes the function that a step belongs to. */
+export function summarizeCall(name: string): string {
+  return digest(name.slice(name.lastIndexOf("/") + 1).replace(/[:@#].*/, "")).slice(0, 6);
+}
+
+export function summarizeEdits(edits: Edit[], properties: string[]): string {
+  const parts = edits.flatMap(partsOf).filter((part) => properties.includes(propertyOf(part)));
+  return digest(parts.map((part) => digest(part as Json)).sort()).slice(0, 8);
+}

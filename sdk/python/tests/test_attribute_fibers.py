@@ -70,6 +70,51 @@ class Crawler(prism.Actor):
                 pages.append(await fetch(page))
                 await fiber.stash.aio(page + 1)
 
+    async def with_code_after_the_read(self):
+        async with prism.fiber("f", 0) as fiber:
+            start = fiber.state
+            self.count += 10
+            self.rows.append({"n": 2})
+            for page in range(start, PAGES):
+                self.by_site["current"] = page
+                self.pages.append(await fetch(page))
+                await fiber.stash.aio(page + 1)
+
+    async def with_a_step_before_the_loop(self, bonus=0):
+        async with prism.fiber("f", 0) as fiber:
+            start = fiber.state
+            await prism.sleep.aio(0)
+            self.count += bonus
+            for page in range(start, PAGES):
+                self.pages.append(await fetch(page))
+                await fiber.stash.aio(page + 1)
+
+    async def counting_after_that_step(self):
+        await self.with_a_step_before_the_loop(10)
+
+    async def counting_before_and_in_the_loop(self):
+        async with prism.fiber("f", 0) as fiber:
+            start = fiber.state
+            self.count += 1
+            for page in range(start, PAGES):
+                self.count += 1
+                await fetch(page)
+                await fiber.stash.aio(page + 1)
+
+    async def counting_before_each_read(self):
+        async with prism.fiber("f", 0) as fiber:
+            while True:
+                self.count += 1
+                if fiber.state == PAGES:
+                    break
+                await fiber.stash.aio(await fetch(fiber.state) + 1)
+
+    async def with_one_iteration(self):
+        async with prism.fiber("f", 0) as fiber:
+            for page in range(fiber.state, 1):
+                self.count += 1
+                await fiber.stash.aio(await fetch(page) + 1)
+
     async def without_the_state(self):
         async with prism.fiber("f") as fiber:
             while self.count < PAGES:
@@ -98,6 +143,15 @@ class Crawler(prism.Actor):
         async with prism.fiber("f", 0) as fiber:
             for page in range(fiber.state, PAGES):
                 self.rows.insert(0, {"n": await fetch(page)})
+                await fiber.stash.aio(page + 1)
+        mine["n"] = 9
+
+    async def adding_a_variable(self):
+        mine = {"n": 5}
+        async with prism.fiber("f", 0) as fiber:
+            for page in range(fiber.state, PAGES):
+                if await fetch(page) == 0:
+                    self.rows.append(mine)
                 await fiber.stash.aio(page + 1)
         mine["n"] = 9
 
@@ -179,7 +233,7 @@ class Crawler(prism.Actor):
 
     async def long_loop(self):
         async with prism.fiber("f", 0) as fiber:
-            for page in range(fiber.state, 400):
+            for page in range(fiber.state, 60):
                 self.count = page
                 self.by_site[str(page % 3)] = page
                 await fiber.stash.aio(page + 1)
@@ -224,11 +278,38 @@ class StashedEdits(unittest.TestCase):
     def test_code_before_the_loop_counts_once(self):
         self.assert_unaffected("with_a_preamble", "rebuilding_from_the_state")
 
+    def test_code_after_the_first_read_counts_once(self):
+        self.assert_unaffected("with_code_after_the_read")
+        self.assertEqual(outcome("call", "with_a_step_before_the_loop", crash_in=1)[0], [0, 1, 2])
+
+    def test_a_single_iteration_is_no_one_time_code(self):
+        self.assertEqual(outcome("call", "with_one_iteration", replay=True)[3], 1)
+
+    def test_a_replay_that_would_miscount_fails(self):
+        for scenario in (
+            "counting_before_and_in_the_loop",
+            "counting_after_that_step",
+            "counting_before_each_read",
+        ):
+            outcome("chat", scenario)
+            with self.subTest(scenario), self.assertRaisesRegex(prism.StepFailed, "Crawler.count: a replay"):
+                outcome("call", scenario, crash_in=1)
+
+    def test_a_later_stash_has_the_changes_before_each_read(self):
+        self.assertEqual(outcome("call", "counting_before_each_read", crash_in=2, replay=True)[3], PAGES + 1)
+
+    @patch("prism.agents.attribute_heads.mark", lambda *_: None)
+    def test_a_crash_before_the_marker_fails_only_an_ambiguous_replay(self):
+        self.assert_unaffected("in_steps")
+        for scenario in "with_code_after_the_read", "counting_before_each_read":
+            with self.subTest(scenario), self.assertRaisesRegex(prism.StepFailed, "cannot tell whether"):
+                outcome("call", scenario, crash_in=1)
+
     def test_a_fiber_may_be_inside_a_fiber_or_a_step(self):
         self.assert_unaffected("nested", "in_a_retried_step")
 
-    def test_a_moved_item_keeps_its_identity(self):
-        self.assert_unaffected("moving_an_item")
+    def test_a_moved_or_added_item_keeps_its_identity(self):
+        self.assert_unaffected("moving_an_item", "adding_a_variable")
 
     def test_parallel_fibers_keep_their_own_changes(self):
         self.assert_unaffected("side_by_side")

@@ -206,6 +206,7 @@ class Graphed(prism.Actor):
             prism.sleep(1)
 
         nodes = {"node": lambda _: self.rows.append(row) or ping(), "fiber": crawl}
+        nodes["last"] = lambda _: self.rows.append(row)
         say(single(nodes[how]) if how in nodes else assistant(caller(("keep", {})), keep), "go")
         row["n"] = 7
         prism.sleep(60)
@@ -239,3 +240,9 @@ class Graphs(unittest.TestCase):
         for handler, replays in ("chat", 0), ("call", 1):
             with self.assertRaisesRegex(prism.StepFailed, "a replay would skip the graph's node"):
                 self.outcome(handler, "node", replays=replays)
+
+    def test_a_crash_before_the_next_step_does_not_hide_a_change_by_a_node(self):
+        for handler, body in ("chat", "last"), ("call", {"how": "last"}):
+            with Runner() as runner, self.assertRaisesRegex(prism.StepFailed, "Graphed.rows: a replay would"):
+                runner.crash_at("end", when="before")
+                runner.start(Graphed).call(handler, body)

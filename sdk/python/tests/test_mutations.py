@@ -13,6 +13,8 @@ from memory_agent import MemoryAgent
 import prism
 from prism._changes import load
 from prism._json import digest
+from prism.errors import Stopped
+from prism.testing import Runner
 
 
 @dataclass
@@ -51,12 +53,13 @@ class Mutations(unittest.TestCase):
         agent = MemoryAgent()
         self.assertEqual([agent.run(main), agent.run(main)], [1, 1])
 
-    def assert_only_warns(self, main):
+    def assert_not_recorded(self, main):
         agent = MemoryAgent()
         with contextlib.redirect_stderr(io.StringIO()) as log:
             agent.run(main)
         self.assertIn("other tasks or threads", log.getvalue())
-        self.assertNotIn("$prism.changes", str(agent.steps))
+        self.assertTrue(all(not it.result["$prism.changes"]["edits"] for it in agent.steps.values()))
+        return agent
 
     def test_another_tasks_change_is_not_recorded(self):
         async def main():
@@ -73,7 +76,7 @@ class Mutations(unittest.TestCase):
             changed.set()
             await task
 
-        self.assert_only_warns(main)
+        self.assert_not_recorded(main)
 
     def test_a_parallel_steps_change_is_not_recorded(self):
         @prism.step
@@ -86,7 +89,8 @@ class Mutations(unittest.TestCase):
         async def main():
             await asyncio.gather(add(cart := Cart(), 1), add(cart, 2))
 
-        self.assert_only_warns(main)
+        with self.assertRaisesRegex(Stopped, "made to `cart`, because other tasks"):
+            self.assert_not_recorded(main).run(main)
 
     def test_another_threads_change_is_not_recorded(self):
         cart, barrier = Cart(), threading.Barrier(2, timeout=60)
@@ -104,7 +108,7 @@ class Mutations(unittest.TestCase):
         thread = threading.Thread(target=change)
         thread.start()
         barrier.wait()
-        self.assert_only_warns(lambda: look(cart))
+        self.assert_not_recorded(lambda: look(cart))
 
     def test_a_replay_keeps_a_newer_value(self):
         @prism.step
@@ -137,8 +141,55 @@ class Mutations(unittest.TestCase):
             self.assertRaises(LookupError, load, [name, "text"])
         self.assertNotIn("this", sys.modules)
 
-    def test_a_change_that_cannot_be_stored_only_warns(self):
-        connect = prism.step(lambda cache: cache.update(client=object()))
-        with contextlib.redirect_stderr(io.StringIO()) as log:
-            MemoryAgent().run(lambda: connect({}))
-        self.assertIn("a change to `cache`", log.getvalue())
+    def test_a_change_that_cannot_be_stored_stops_only_a_replay_that_lacks_it(self):
+        @prism.step
+        def add(cache):
+            cache["lock"] = threading.Lock()
+
+        def repeating():
+            add(cache := {})
+            cache["lock"] = threading.Lock()
+
+        agent = MemoryAgent()
+        with contextlib.redirect_stderr(io.StringIO()):
+            agent.run(lambda: add({}))
+        with self.assertRaisesRegex(Stopped, "made to `cache`, because it cannot be stored"):
+            agent.run(lambda: add({}))
+        agent.run(repeating)
+
+    def test_a_replay_does_without_a_cached_connection(self):
+        connect, agent = prism.step(lambda cache: cache.update(client=io.StringIO()) or 1), MemoryAgent()
+        self.assertEqual([agent.run(lambda: connect({})) for _ in range(2)], [1, 1])
+
+    def test_a_replay_repeats_a_failed_steps_change_and_stops_at_a_cancelled_ones(self):
+        @prism.step(on_exhausted="raise", max_attempts=2)
+        async def fail(cart):
+            cart.total += 1
+            raise OSError("down")
+
+        @prism.step
+        async def hang(cart):
+            cart.items.append("a")
+            await prism.sleep.aio("1h")
+
+        @prism.agent
+        async def main(hangs: bool):
+            with contextlib.suppress(prism.StepFailed):
+                await fail(cart := Cart())
+            if hangs:
+                with contextlib.suppress(asyncio.TimeoutError):
+                    await asyncio.wait_for(hang(cart), 1)
+            await prism.approval.aio("continue?")
+            return cart.total
+
+        def replayed(hangs):
+            with Runner() as runner:
+                agent = runner.start(main, {"hangs": hangs})
+                runner.advance("1m")
+                agent.replay()
+                agent.approve()
+                return agent.result()
+
+        self.assertEqual(replayed(False), 2)
+        with self.assertRaisesRegex(prism.WorkFailed, "step hang.* made to `cart`"):
+            replayed(True)

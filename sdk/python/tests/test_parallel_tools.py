@@ -49,7 +49,7 @@ class ParallelTools(unittest.TestCase):
                 first = agent.run(main)
                 self.assertEqual(agent.run(main), first)
             self.assertEqual(len(first[0]), count)
-            self.assertNotIn("may lose", log.getvalue())
+            self.assertNotIn("may not repeat", log.getvalue())
 
     def test_async_tools(self):
         self.assert_replays(add)

@@ -80,7 +80,7 @@ class Invocation:
         """Let Prism check for a divergence before any node runs."""
         scope = self.scope
         if scope.session.attribute_edits:
-            scope.session.attribute_edits.has_graph = True
+            scope.session.attribute_edits.begin_graph(scope)
         request = {**scope.request("start", scope.path, "start"), "sleep": {"for": 0}, "suspend": False}
         # A node may wait without a process, so the program's timers must be recorded.
         call = Call("step", [request["name"]], lambda: scope.session.poll("step", request), suspends=True)

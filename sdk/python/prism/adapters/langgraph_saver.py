@@ -96,6 +96,8 @@ class PrismSaver(BaseCheckpointSaver[str]):
         self, config: RunnableConfig, writes: Sequence[tuple[str, Any]], task_id: str, task_path: str = ""
     ) -> None:
         channels = {channel for channel, _ in writes}
+        if channels - {RESUME} and (edits := current().session.attribute_edits):
+            edits.note_node_end()
         with self._open().transaction() as database:
             # A task that runs again, as after an interrupt, must replay its steps from the first.
             run = database.task_runs.pop(task_id, None) if channels - {RESUME} else None

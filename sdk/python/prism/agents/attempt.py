@@ -10,7 +10,7 @@ from collections.abc import Callable
 from contextlib import nullcontext, suppress
 from typing import Any, Optional
 
-from .._dual import BLOCKING, Async, call_user
+from .._dual import BLOCKING, Async, block, call_user
 from .._json import dumps
 from ..errors import (
     ApiError,
@@ -24,6 +24,7 @@ from ..errors import (
     describe,
     print_traceback,
 )
+from .argument_steps import UnfinishedChanges
 from .attribute_records import SKIPPED, split_record
 from .attribute_steps import record_cancelled, record_failed
 from .carried_calls import CALL_MEMO
@@ -115,18 +116,21 @@ async def run_step(
     if request.get("writes"):
         scope.check_can_save(f"step {request['name']}")
     prepare(scope.session, request)
-    local = LocalStep(scope, request, function, retries, encode, arguments)
+    name = request["name"]
     if shared and arguments:
-        local.mutations = SharedMutations(scope, request["name"], arguments)
-    call = Call("step", [request["name"]], local.run, suspends="backoff" in request, local=local)
+        mutations: Mutations = SharedMutations(scope, name, arguments)
+    else:
+        mutations = Mutations(scope.session, name, arguments or {})
+    local = LocalStep(scope, request, function, retries, encode, mutations)
+    call = Call("step", [name], local.run, suspends="backoff" in request, local=local)
     call.passive = not local.writes and "timeout" not in request
     if edits := scope.session.attribute_edits:
-        local.mutations.variables = variables_of(code, edits.actor)
-        local.mutations.is_skippable = bool(scope.memo and not scope.attempt)
-        edits.awaited[request["name"]] = local.mutations
+        mutations.variables = variables_of(code, edits.actor)
+        mutations.is_skippable = bool(scope.memo and not scope.attempt)
+        edits.awaited[name] = mutations
     try:
-        step = {**await perform(scope, call), "name": request["name"]}
-        result = local.mutations.restore(result_of(step))
+        step = {**await perform(scope, call), "name": name}
+        result = mutations.restore(result_of(step))
         if edits and (record := split_record(step)[1]):
             if SKIPPED in step:
                 edits.note_skipped(record)
@@ -134,16 +138,22 @@ async def run_step(
             if CALL_MEMO.get() or edits.has_graph:
                 edits.note_carried(record)
     except BaseException as error:
-        local.mutations.close()
-        if isinstance(error, StepCancelled) or is_task_cancellation(error):
-            record_cancelled(scope, request["name"], has_run=local.has_run)
+        is_cancelled = isinstance(error, StepCancelled) or is_task_cancellation(error)
+        if (is_cancelled or isinstance(error, StepFailed)) and not scope.session.stopping:
+            if not local.has_run:
+                local.unfinished.restore()
+            elif is_cancelled:
+                block(local.record_changes())
+        mutations.close()
+        if is_cancelled:
+            record_cancelled(scope, name, has_run=local.has_run)
         elif isinstance(error, StepFailed):
-            await record_failed(scope, request["name"])
+            await record_failed(scope, name)
         raise
     finally:
         if edits:
-            edits.awaited.pop(request["name"], None)
-    local.mutations.close()
+            edits.awaited.pop(name, None)
+    mutations.close()
     return result
 
 
@@ -161,9 +171,10 @@ class LocalStep:
         function: Callable[[], Any],
         retries: Callable[[Exception], bool],
         encode: Encoder = None,
-        arguments: Json | None = None,
+        mutations: Mutations | None = None,
     ) -> None:
-        self.mutations = Mutations(scope.session, request["name"], arguments or {})
+        self.mutations = mutations or Mutations(scope.session, request["name"], {})
+        self.unfinished = UnfinishedChanges(scope, self.mutations)
         self._scope, self._session, self._request = scope, scope.session, request
         self._function, self._retries, self._encode = function, retries, encode
         self.writes = bool(request.get("writes"))
@@ -188,6 +199,8 @@ class LocalStep:
                     if self.writes:
                         inner.writer = attempt.name
                     outcome = self.outcome = await self._execute(attempt)
+                if "error" in outcome:
+                    await self.record_changes()
                 step = await self._finish(attempt, outcome)
             except BaseException as error:
                 if is_task_cancellation(error) and not (self.abandoned or self._session.ended):
@@ -197,6 +210,13 @@ class LocalStep:
                 # The reply has a result if Prism masked a secret in it.
                 return {"result": outcome.get("result"), **step}
             # After a failure, `step` waits for the backoff or the operator, or returns the recorded error.
+
+    async def record_changes(self) -> None:
+        """Record the argument changes of an attempt without a result."""
+        try:
+            await self.unfinished.record()
+        except ApiError as error:
+            self._session.halt(f"cannot record what step {self.mutations.step} changed: {error}; fix that")
 
     async def close(self) -> None:
         """End the attempt of a cancelled task. An open step would block saves and suspension."""

@@ -14,7 +14,7 @@ from typing import Any
 from .._json import dumps
 from ..errors import ApiError, UsageError
 from .attribute_fibers import FiberEdits
-from .attribute_graphs import NodeChanges
+from .attribute_graphs import NodeChanges, recorded_changes
 from .attribute_log import EditLog
 from .attribute_records import UNRECORDABLE, Edit, attribute_of, lost_edit, split_record, with_record
 from .attribute_replay import AttributeReplay
@@ -22,6 +22,7 @@ from .attribute_watcher import AttributeWatcher
 from .attributes import Attributes
 from .branches import pool_branch
 from .history import ancestors
+from .lost_changes import LostChange, first_problem
 from .mutations import Mutations
 from .scope import Scope, known_scope, resolved
 from .session import VALUE_BYTES_MAX, Json, Session
@@ -62,6 +63,7 @@ class AttributeEdits:
         self._resumed: dict[str, int] = {}
         self._users: dict[str, dict[str, int]] = {}
         self._graphs: list[NodeChanges] = []
+        self.lost_changes: list[LostChange] = []
 
     @property
     def awaited(self) -> dict[str, Mutations]:
@@ -105,12 +107,23 @@ class AttributeEdits:
         paths = (path, *ancestors(path)) if self._fibers else ()
         return {it: self._fibers[it].scope.stash for it in paths if it in self._fibers}
 
+    def begin_graph(self, scope: Scope) -> None:
+        """Note an invocation, and refuse the changes of its nodes in an earlier process."""
+        self.has_graph = True
+        for name, cause in recorded_changes(scope):
+            self.refuse(name, cause)
+
+    def note_node_end(self) -> None:
+        """Note that a graph is about to save a node's output, after which a replay skips the node."""
+        with self._lock:
+            for graph in self._graphs:
+                graph.check()
+
     @contextmanager
     def watching_graph(self, scope: Scope) -> Iterator[None]:
         """Refuse the changes of the nodes that run during the block."""
         with self._lock:
-            graph = Mutations(scope.session, scope.path, {})
-            self._graphs.append(nodes := NodeChanges(self.actor, self._attributes, graph, self._note))
+            self._graphs.append(nodes := NodeChanges(self.actor, self._attributes, scope, self._note))
         try:
             yield
         finally:
@@ -118,21 +131,27 @@ class AttributeEdits:
                 self._graphs.remove(nodes)
                 nodes.check()
 
-    def open_fiber(self, scope: Scope, record: Json | None) -> None:
-        """Watch a block that may stash. `record` comes from its last stash."""
+    def open_fiber(self, scope: Scope, record: Json | None, variables: Json) -> None:
+        """Watch a block that may stash and that can reach `variables`. `record` comes from its last stash."""
         with self._lock:
+            if scope.path in self._fibers:
+                self._fibers[scope.path].scope = scope
             # A graph's task starts again with the recorded changes of its steps. See `stash`.
-            if (scope.attempt or not scope.memo) and scope.path not in self._fibers:
+            elif scope.attempt or not scope.memo:
+                self._end_heads(scope, scope.path)
                 self._resumed[scope.path] = scope.stash
-                log = EditLog(self.actor, self._attributes, Mutations(scope.session, scope.path, {}))
+                block = Mutations(scope.session, scope.path, {})
+                block.variables = variables
+                log = EditLog(self.actor, self._attributes, block)
                 self._fibers[scope.path] = edits = FiberEdits(self, log, scope, record)
                 edits.begin()
 
-    def close_fiber(self, scope: Scope) -> None:
+    def close_fiber(self, scope: Scope, *, has_failed: bool) -> None:
         """Stop watching a block, unless the retry of an enclosing step may continue from its stash."""
         with self._lock:
             if edits := self._fibers.get(scope.path):
-                edits.end_head()
+                if scope.stash and not (scope.attempt and has_failed):
+                    edits.end_head(is_last=True)
                 if not (scope.attempt and scope.stash):
                     del self._fibers[scope.path]
 
@@ -142,15 +161,19 @@ class AttributeEdits:
             if edits := self._fibers.get(fiber):
                 edits.note_read(state)
 
-    def note_call(self, scope: Scope) -> None:
+    def note_call(self, scope: Scope, step: str) -> None:
         """Note that code in a scope begins a step or an action."""
         if self._fibers or self._graphs:
             with self._lock:
-                for edits in filter(None, map(self._fibers.get, (scope.path, *ancestors(scope.path)))):
-                    edits.end_head()
+                if step:
+                    self._end_heads(scope, step)
                 if scope.memo:
                     for graph in self._graphs:
                         graph.check(scope.memo.path)
+
+    def _end_heads(self, scope: Scope, step: str) -> None:
+        for edits in filter(None, map(self._fibers.get, (scope.path, *ancestors(scope.path)))):
+            edits.end_head(step)
 
     def stash(self, scope: Scope, state: Any, state_bytes: int) -> tuple[Json, Callable[[], None]]:
         """Return the fields of a stash that keeps the fiber's changes, and a function to call after it."""
@@ -270,6 +293,8 @@ class AttributeEdits:
             self.refuse(*missing)
         if self._error:
             raise self._error
+        if problem := first_problem(self.lost_changes):
+            raise UsageError(problem)
 
     def _note(self, edit: Edit) -> None:
         self._seen.add(key := os.urandom(8).hex())

@@ -20,6 +20,7 @@ class EditLog:
     """
 
     def __init__(self, actor: object, attributes: Attributes, block: Mutations) -> None:
+        self.block = block
         self.edits: list[Edit] = []
         # The number of edits at the start of the list that Prism has.
         self.stored = 0

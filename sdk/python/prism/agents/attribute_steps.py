@@ -44,7 +44,7 @@ def record_cancelled(scope: Scope, cancelled: str, *, has_run: bool) -> None:
         name, latest = f"{name}+", name if name in session.history.sequences else latest
     try:
         if has_run and (latest or edits.has_unrecorded()):
-            step = block(_record(scope, name, edits.attach(name, None)))
+            step = block(record_result(scope, name, edits.attach(name, None)))
         elif latest:
             step = block(session.send("wait", {"steps": [latest]}))
         else:
@@ -55,7 +55,8 @@ def record_cancelled(scope: Scope, cancelled: str, *, has_run: bool) -> None:
         edits.restore(step["name"], record, is_nested=False, is_skippable=bool(scope.memo))
 
 
-async def _record(scope: Scope, name: str, result: object) -> Json:
+async def record_result(scope: Scope, name: str, result: object) -> Json:
+    """Record a step that a replay need not ask for, outside the order of the program's calls."""
     from .pins import BOOKKEEPING
 
     request = {"name": name, "stash": scope.stash, "skippable": True, "cleanup": True, **BOOKKEEPING}

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import sys
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import ContextDecorator, contextmanager
 from contextvars import copy_context
@@ -12,6 +13,7 @@ from .._dual import Async, Operation, T, block, call_user, is_async
 from .._json import dumps, restore, restore_recorded, store
 from .attribute_records import split_record
 from .cleanups import shielded
+from .closures import caller_variables
 from .losers import cancel_before_stash
 from .scope import Scope, current, labelled
 from .session import Json
@@ -37,7 +39,7 @@ class Fiber(Generic[T]):
             self._state = restore_recorded(hint, json.loads(dumps(state)))
         self._edits = scope.session.attribute_edits
         if self._edits:
-            self._edits.open_fiber(scope, record)
+            self._edits.open_fiber(scope, record, caller_variables(sys._getframe(), self._edits.actor))
         self.stash = Operation(self._stash)
         self.cancel = Operation(self._cancel)
 
@@ -122,10 +124,10 @@ class FiberBlock(ContextDecorator, Generic[T]):
         self._scope.__enter__()
         return opened
 
-    def __exit__(self, *_: object) -> None:
+    def __exit__(self, error: object, *_: object) -> None:
         self._scope.__exit__()
         if edits := self._scope.session.attribute_edits:
-            edits.close_fiber(self._scope)
+            edits.close_fiber(self._scope, has_failed=error is not None)
 
     async def __aenter__(self) -> Fiber[T]:
         return self.__enter__()
@@ -133,7 +135,7 @@ class FiberBlock(ContextDecorator, Generic[T]):
     async def __aexit__(self, error: object, *_: object) -> None:
         from .work import sleep
 
-        self.__exit__()
+        self.__exit__(error)
         # A stash drops the steps that would make a replay of the block end at the same point.
         if self._scope.stash and error is None:
             with current().child(current().claim(f"{self._name}.end")) as scope:

@@ -7,14 +7,18 @@ from collections.abc import Set
 from contextlib import suppress
 from typing import Any
 
-from .._changes import ABSENT, SCALARS, Change, Snapshot, assign, dump, fingerprint, load, lookup
+from .._changes import ABSENT, SCALARS, Change, Path, Snapshot, assign, dump, fingerprint, load, lookup
 from .._json import digest, dumps
 from ..errors import describe
 from .attribute_records import split_record
 from .interference import Interference
+from .lost_changes import LostChange, summarize, summarize_at
 from .session import VALUE_BYTES_MAX, Json, Session
 
 _CHANGES = "$prism.changes"
+# One missing entry is enough to stop a replay.
+_LOST_MAX = 20
+_WRAPPER_BYTES = 200
 
 
 def rename_step(recorded: Any, old: str, new: str) -> None:
@@ -35,6 +39,8 @@ class Mutations:
         self.arguments = {name: value for name, value in arguments.items() if type(value) not in SCALARS}
         self._snapshot: Snapshot | None = None
         self._executed = False
+        # The path, the old and new contents, and the cause of each change that cannot be recorded.
+        self._lost: list[list[Any]] = []
         # In an actor's turn, the values that the function reaches as free variables and globals.
         self.variables: Json = {}
         # Whether a replay may skip the step, but run the code around its graph.
@@ -52,25 +58,25 @@ class Mutations:
 
     def attach(self, result: Any) -> Any:
         """Return the value to record, which is usually the result itself."""
-        self._executed = True
+        self._executed, self._lost = True, []
         edits = self._edits()
         # A result with the reserved key is wrapped too, so that outside data never counts as changes.
         is_reserved = isinstance(result, dict) and _CHANGES in result
-        if not edits and not is_reserved:
+        if edits and len(dumps([result, edits])) > VALUE_BYTES_MAX - _WRAPPER_BYTES:
+            self._lose(self._changes(), "it exceeds 16 MiB")
+            edits = []
+        if not (edits or is_reserved or self._lost):
             return result
-        whole = {"result": result, _CHANGES: {"step": digest(self.step), self._FIELD: edits}}
-        if edits and len(dumps(whole)) > VALUE_BYTES_MAX:
-            self._warn(", ".join(self.arguments), "it exceeds 16 MiB")
-            edits.clear()
-            self._report_lost(list(self._snapshot.changes()) if self._snapshot else [])
-        return whole if edits or is_reserved else result
+        lost = {"lost": self._lost} if self._lost else {}
+        return {"result": result, _CHANGES: {"step": digest(self.step), self._FIELD: edits, **lost}}
+
+    def _changes(self) -> list[Change]:
+        return list(self._snapshot.changes()) if self._snapshot else []
 
     def _edits(self) -> list[Any]:
-        changes = list(self._snapshot.changes()) if self._snapshot else []
+        changes = self._changes()
         if changes and self._interference.is_possible():
-            cause = "other tasks or threads were running; if the step made the change, return it instead"
-            self._warn(changes[0][0][0], cause)
-            self._report_lost(changes)
+            self._lose(changes, "other tasks or threads were running")
             return []
         return self._encode(changes)
 
@@ -81,9 +87,12 @@ class Mutations:
                 edit = [dump(path)] if new is ABSENT else [dump(path), dump(new)]
                 dumps(edit)
                 edits.append([digest(edit)[:8], fingerprint(old), *edit])
-            except Exception as error:  # The effect has happened, and a cached client does no harm.
-                self._warn(path[0], describe(error))
-                self._report_lost([(path, old, new)])
+            except Exception as error:  # The effect has happened, so the step must complete.
+                # A connection belongs to its process, so a program opens it again when it is missing.
+                if any(hasattr(type(new), name) for name in ("close", "aclose")):
+                    self._report_lost([(path, old, new)])
+                else:
+                    self._lose([(path, old, new)], f"it cannot be stored ({describe(error)[:200]})")
         return edits
 
     def restore(self, recorded: Any) -> Any:
@@ -95,8 +104,12 @@ class Mutations:
         if self.arguments and not self._executed:
             try:
                 self._replay(record)
-            except Exception as error:
-                self._warn(", ".join(self.arguments), describe(error))
+                for path, old, new, cause in record.get("lost", ()):
+                    # Otherwise other code has changed the entry, as it may have in the first run.
+                    if summarize_at(self.arguments, load(path)) == old:
+                        self._expect(load(path), new, cause)
+            except Exception as error:  # An upgrade has changed a class.
+                self._expect((min(self.arguments),), "", f"its record does not fit ({describe(error)})")
         return recorded["result"]
 
     def _replay(self, record: Json) -> None:
@@ -115,16 +128,31 @@ class Mutations:
                 self._warn(path[0], "its contents differ from those that the step saw")
                 # Code outside steps may have repeated this change, which leaves the others valid.
                 if found == "object" or found != fingerprint(value[0] if value else ABSENT):
-                    return
+                    return self._expect_others(edits, path)
             checked.append((path, value))
         for path, value in checked:
             assign(self.arguments, path, *value)
 
+    def _expect_others(self, edits: list[Any], newer: Path) -> None:
+        for _, _, *edit in edits:
+            path, value, *_ = *map(load, edit), ABSENT
+            if path != newer:
+                self._expect(path, summarize(value), "its contents differ from those that the step saw")
+
+    def _expect(self, path: Path, new: str, cause: str) -> None:
+        """Fail the turn, or else the agent before its next new step, unless other code makes the change."""
+        owner = self._session.attribute_edits or self._session
+        owner.lost_changes.append(LostChange(self.step, self.arguments, path, new, cause))
+
     def close(self) -> None:
-        """Warn about the changes of a step without a result."""
-        if self._snapshot and not self._executed and (changes := list(self._snapshot.changes())):
-            self._warn(changes[0][0][0], "the step did not complete")
-            self._report_lost(changes)
+        """Note the end of the step, whatever its outcome."""
+
+    def _lose(self, changes: list[Change], cause: str) -> None:
+        for path, old, new in changes[: _LOST_MAX - len(self._lost)]:
+            self._warn(path[0], cause)
+            with suppress(Exception):  # A key that cannot be stored cannot identify a later step either.
+                self._lost.append([dump(path), summarize(old), summarize(new), cause])
+        self._report_lost(changes)
 
     def _report_lost(self, changes: list[Change]) -> None:
         """An argument may be part of an actor's state, which must not be saved without the change."""
@@ -136,5 +164,5 @@ class Mutations:
         key = self.step.rpartition("/")[2].partition(":")[0], name, cause
         if key not in self._session.warnings:
             self._session.warnings.add(key)
-            message = f"a replay may lose a change to `{name}` in step {self.step}: {cause}"
+            message = f"a replay may not repeat a change to `{name}` in step {self.step}: {cause}"
             print(f"prism: {message}", file=sys.stderr)

@@ -17,6 +17,7 @@ from ..errors import ApiError, Cancelled, StepCancelled, StepFailed, StepTimeout
 from .attribute_records import split_record
 from .cancellations import NAMES_MAX, Cancellations, is_cancelled
 from .history import History
+from .lost_changes import LostChange, first_problem
 from .receivers import Receivers
 from .thread_order import ThreadOrder
 from .transport import SocketTransport
@@ -79,6 +80,7 @@ class Session:
         self.dropped: list[str] = []
         # The warnings that were printed, so that a loop does not repeat them.
         self.warnings: set[object] = set()
+        self.lost_changes: list[LostChange] = []
         # An adapter's check of each call, which returns a reason to halt.
         self.guard: Callable[[str, Json], str | None] | None = None
         # During an `on_message` turn, functions that learn before its commit whether its changes are kept.
@@ -173,9 +175,14 @@ class Session:
                 await self.send("wait", {"steps": names, "peek": True, "timeout": 0})
             self.history.queued.difference_update(names)
 
+    def _is_new(self, name: str, body: Json) -> bool:
+        return name in ("stash", "complete") or (name == "step" and body["name"] not in self.history)
+
     async def send(self, name: str, body: Json) -> Json:
         """Send a call. All calls are idempotent, so an outage of any length only delays them."""
         if name != "fail" and (problem := self._halted or (self.guard and self.guard(name, body))):
+            self.halt(problem)
+        if self.lost_changes and self._is_new(name, body) and (problem := first_problem(self.lost_changes)):
             self.halt(problem)
         request, failures = dumps(body), 0
         if len(request) > _BODY_BYTES_MAX:

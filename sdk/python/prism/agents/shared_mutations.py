@@ -13,7 +13,7 @@ from collections.abc import Set
 from typing import Any
 from weakref import WeakValueDictionary
 
-from .._changes import Snapshot
+from .._changes import Change, Snapshot
 from .mutations import Mutations
 from .scope import Scope
 from .session import Json
@@ -42,6 +42,7 @@ class SharedMutations(Mutations):
         super().__init__(scope.session, step, arguments)
         self._nested = scope.attempt is not None
         self._carried: list[str] = []
+        self._latest: list[Change] = []
         key = scope.session, threading.get_ident(), *map(id, self.arguments.values())
         self._group = _groups.setdefault(key, _Group(self.arguments))
 
@@ -54,14 +55,19 @@ class SharedMutations(Mutations):
     def argument_ids(self) -> Set[int]:
         return self._group.snapshot.ids()
 
+    def _changes(self) -> list[Change]:
+        return self._latest
+
     def _edits(self) -> list[Any]:
         group = self._group
         if self.step not in group.running:
-            return []
+            # A cancellation may have overtaken the result that carried these.
+            return [[key, group.unconfirmed[key]] for key in self._carried if key in group.unconfirmed]
         group.running.remove(self.step)
         # Comparing two snapshots leaves no gap in which another thread's change could be missed.
         before, group.snapshot = group.snapshot, Snapshot(group.arguments)
-        if edits := self._encode(list(before.changes(group.snapshot))):
+        self._latest = list(before.changes(group.snapshot))
+        if edits := self._encode(self._latest):
             group.unconfirmed[os.urandom(8).hex()] = edits
         self._carried = list(group.unconfirmed)
         return [list(item) for item in group.unconfirmed.items()]
@@ -82,11 +88,4 @@ class SharedMutations(Mutations):
                 self._apply(edits)
 
     def close(self) -> None:
-        group = self._group
-        interrupted = self.step in group.running
-        group.running.discard(self.step)
-        if not group.running and (
-            (interrupted and (group.unconfirmed or any(group.snapshot.changes())))
-            or any(key in group.unconfirmed for key in self._carried)
-        ):
-            self._warn(", ".join(self.arguments), "the step did not complete")
+        self._group.running.discard(self.step)

@@ -63,7 +63,7 @@ class Waiting:
 async def perform(scope: Scope, call: Call) -> Json:
     """Return the call's reply at the same point of the program in every run."""
     if edits := scope.session.attribute_edits:
-        edits.note_call(scope)
+        edits.note_call(scope, next(iter(call.names), ""))
     memos = [memo for memo in (scope.memo, None if scope.attempt else CALL_MEMO.get()) if memo]
     if not (memos and call.kind == "step"):
         return await _perform(scope, call)

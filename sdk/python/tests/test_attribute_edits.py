@@ -315,9 +315,10 @@ class CrashTest(unittest.TestCase):
         self.assert_replay_fails("edit_an_alias", "reorder_an_alias")
 
     def test_an_unrecorded_change_to_an_argument_fails_only_the_replay(self):
-        self.assert_replay_fails(
-            "edit_arguments_in_parallel", "edit_an_argument_and_fail", "put_a_client_in_an_argument"
-        )
+        self.assert_replay_fails("edit_arguments_in_parallel", "put_a_client_in_an_argument")
+
+    def test_a_failed_steps_change_to_an_argument_survives(self):
+        self.assert_unaffected("edit_an_argument_and_fail")
 
     def test_a_method_may_hold_a_value_that_cannot_be_recorded(self):
         for scenario in "store_a_client", "store_too_much":

@@ -48,7 +48,7 @@ fn only_changed_blocks_are_sent_even_if_the_mtime_is_kept() {
         transfer(&fixture, 1, &mut |_| fixture.sh(change))
             .unwrap()
             .bytes,
-        64 << 10
+        32 << 10
     );
     fixture.assert_copied();
 }

@@ -55,7 +55,7 @@ fn killing_the_leader_loses_nothing_and_work_continues() {
         let spec = json!({"job": "once", "command": ["true"], "resources": small});
         let body = serde_json::to_vec(&spec).expect("JSON");
         let api = server.api().with_token(owner.as_deref());
-        let response = api.send("POST", "/api/v1/jobs", &headers, &body);
+        let response = api.send_with_retries("POST", "/api/v1/jobs", &headers, &body);
         response.expect(201).json()["id"]
             .as_str()
             .expect("an id")
@@ -63,8 +63,11 @@ fn killing_the_leader_loses_nothing_and_work_continues() {
     };
     let once = submit_with_key(&servers["s3"]);
     let completed = |server: &Server| -> u64 {
-        let view = server.api().get(&format!("/api/v1/jobs/{job}")).expect(200);
-        view.json()["counts"]["completed"].as_u64().unwrap_or(0)
+        let path = format!("/api/v1/jobs/{job}");
+        let view = server.api().send_with_retries("GET", &path, &[], b"");
+        view.expect(200).json()["counts"]["completed"]
+            .as_u64()
+            .unwrap_or(0)
     };
     until("some to complete", || {
         (completed(&servers["s2"]) > 40).then_some(())

@@ -1,7 +1,7 @@
 //! The outcome of a call to another system, and the time allowed for repeating it.
 
 use std::fmt::{self, Display};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use prism_types::{Backoff, Rejection};
 
@@ -60,34 +60,35 @@ impl From<Rejection> for CallFailure {
     }
 }
 
-/// Limits the retries of one call by the sum of their pauses.
+/// Limits the retries of one call by the time since its first failure.
 #[derive(Debug)]
 pub struct RetryBudget {
     backoff: Backoff,
+    limit: Duration,
     previous: Duration,
-    left: Duration,
+    failing_since: Option<Instant>,
 }
 
 impl RetryBudget {
-    /// Allows pauses that grow by `backoff` and add up to `limit` at most.
+    /// Allows pauses that grow by `backoff`, until `limit` has passed since the first failure.
     pub const fn new(backoff: Backoff, limit: Duration) -> Self {
         Self {
             backoff,
+            limit,
             previous: Duration::ZERO,
-            left: limit,
+            failing_since: None,
         }
     }
 
     /// The pause before the next attempt, or `None` if the call was refused or the time is spent.
     pub fn pause_after(&mut self, failure: &CallFailure) -> Option<Duration> {
-        if matches!(failure, CallFailure::Refused(_)) {
+        let failing_since = self.failing_since.get_or_insert_with(Instant::now);
+        let left = self.limit.saturating_sub(failing_since.elapsed());
+        if left.is_zero() || matches!(failure, CallFailure::Refused(_)) {
             return None;
         }
         self.previous = self.backoff.after(self.previous);
-        let pause = self
-            .previous
-            .max(failure.requested_delay().unwrap_or_default());
-        self.left = self.left.checked_sub(pause)?;
-        Some(pause)
+        let requested = failure.requested_delay().unwrap_or_default();
+        Some(self.previous.max(requested).min(left))
     }
 }

@@ -105,14 +105,24 @@ async fn a_check_replaces_its_findings_and_takes_them_with_it() {
 }
 
 #[test]
-fn retries_end_when_their_time_is_spent_or_the_call_is_refused() {
-    let budget = || RetryBudget::new(BACKOFF, Duration::from_secs(10));
-    let mut retries = budget();
-    let pauses = [0, 5, 0, 0].map(|delay| retries.pause_after(&busy(delay)));
-    let seconds = pauses.map(|pause| pause.map(|it| it.as_secs()));
-    assert_eq!(seconds, [Some(1), Some(5), Some(4), None]);
-    assert_eq!(
-        budget().pause_after(&CallFailure::Refused(String::new())),
-        None
-    );
+fn retries_pause_by_their_backoff_or_as_requested() {
+    let mut retries = RetryBudget::new(BACKOFF, Duration::from_hours(1));
+    let pauses = [0, 5, 0, 0, 0].map(|delay| retries.pause_after(&busy(delay)).unwrap());
+    assert_eq!(pauses.map(|it| it.as_secs()), [1, 5, 4, 8, 8]);
+}
+
+#[test]
+fn retries_end_when_their_time_is_spent() {
+    let limit = Duration::from_millis(1);
+    let mut retries = RetryBudget::new(BACKOFF, limit);
+    assert!(retries.pause_after(&busy(60)) <= Some(limit));
+    std::thread::sleep(limit);
+    assert_eq!(retries.pause_after(&busy(0)), None);
+}
+
+#[test]
+fn a_refused_call_is_not_retried() {
+    let mut retries = RetryBudget::new(BACKOFF, Duration::MAX);
+    let refusal = CallFailure::Refused("denied".to_owned());
+    assert_eq!(retries.pause_after(&refusal), None);
 }

@@ -3,19 +3,19 @@
 use std::io;
 use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use prism_background::RetryBudget;
 use prism_types::Backoff;
 
-use crate::retry::is_outage;
-use crate::status::StatusError;
+use crate::{call_failure, is_outage};
 
 const BACKOFF: Backoff = Backoff::from_millis(100, 10_000);
 
 /// Receives each failure that would be retried, and `None` for the success that ends an outage.
 type OutageObserver = Box<dyn Fn(Option<&io::Error>) -> ControlFlow<()> + Send + Sync>;
 
-/// Retries by time instead of by count. The requests to one server share it.
+/// Gives each blocking request to one server a [`RetryBudget`], and reports the server's outages.
 pub struct OutageRetry {
     limit: Duration,
     /// Once a request has used up the limit, the cleanup that follows must not wait as long again.
@@ -50,75 +50,68 @@ impl OutageRetry {
     /// # Errors
     /// A refusal, or the last attempt's error.
     pub fn run<T>(&self, mut attempt: impl FnMut() -> io::Result<T>) -> io::Result<T> {
-        let (mut failing_since, mut retries) = (None, 0);
+        let (mut budget, mut has_failed) = (RetryBudget::new(BACKOFF, self.limit), false);
         loop {
             let error = match attempt() {
                 Ok(value) => {
                     self.has_given_up.store(false, Ordering::Relaxed);
-                    if retries > 0 {
+                    if has_failed {
                         let _nothing_to_end = (self.observer)(None);
                     }
                     return Ok(value);
                 }
                 Err(error) => error,
             };
-            let waited = failing_since.get_or_insert_with(Instant::now).elapsed();
-            std::thread::sleep(self.pause(&error, retries, waited).ok_or(error)?);
-            retries += 1;
+            std::thread::sleep(self.pause(&error, &mut budget).ok_or(error)?);
+            has_failed = true;
         }
     }
 
-    fn pause(&self, error: &io::Error, retries: u32, waited: Duration) -> Option<Duration> {
+    fn pause(&self, error: &io::Error, budget: &mut RetryBudget) -> Option<Duration> {
         if !is_outage(error) || (self.observer)(Some(error)).is_break() {
             return None;
         }
-        let left = self.limit.saturating_sub(waited);
+        let pause = budget.pause_after(&call_failure(error));
         let has_given_up = self
             .has_given_up
-            .fetch_or(left.is_zero(), Ordering::Relaxed);
-        let requested = StatusError::of(error).and_then(|response| response.retry_after);
-        let pause = BACKOFF.delay(retries).max(requested.unwrap_or_default());
-        (!has_given_up && !left.is_zero()).then(|| pause.min(left))
+            .fetch_or(pause.is_none(), Ordering::Relaxed);
+        pause.filter(|_| !has_given_up)
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use io::ErrorKind::{ConnectionRefused, PermissionDenied};
+
     use super::*;
 
     const LIMIT: Duration = Duration::from_secs(600);
 
-    fn refused_connection() -> io::Error {
-        io::ErrorKind::ConnectionRefused.into()
-    }
-
-    #[test]
-    fn an_outage_is_retried_until_the_limit_however_many_attempts_that_takes() {
-        let pause = |waited| OutageRetry::new(LIMIT).pause(&refused_connection(), 500, waited);
-        assert_eq!(pause(LIMIT / 2), Some(BACKOFF.max));
-        assert_eq!(pause(LIMIT), None);
+    /// Whether a request that has `left` of its budget is repeated after this error.
+    fn waits(retry: &OutageRetry, error: io::ErrorKind, left: Duration) -> bool {
+        let mut budget = RetryBudget::new(BACKOFF, left);
+        retry.pause(&error.into(), &mut budget).is_some()
     }
 
     #[test]
     fn an_observer_ends_the_wait() {
         let retry = OutageRetry::new(LIMIT).observed_by(|_| ControlFlow::Break(()));
-        assert_eq!(retry.pause(&refused_connection(), 0, Duration::ZERO), None);
+        assert!(!waits(&retry, ConnectionRefused, LIMIT));
     }
 
     #[test]
-    fn a_refusal_is_not_retried() {
-        let denied = io::ErrorKind::PermissionDenied.into();
-        let pause = OutageRetry::new(LIMIT).pause(&denied, 0, Duration::ZERO);
-        assert_eq!(pause, None);
+    fn a_refusal_is_not_retried_and_a_later_outage_is() {
+        let retry = OutageRetry::new(LIMIT);
+        assert!(!waits(&retry, PermissionDenied, LIMIT));
+        assert!(waits(&retry, ConnectionRefused, LIMIT));
     }
 
     #[test]
     fn after_the_limit_no_request_waits_until_one_has_succeeded() {
         let retry = OutageRetry::new(LIMIT);
-        let waits = |waited| retry.pause(&refused_connection(), 0, waited).is_some();
-        assert!(!waits(LIMIT));
-        assert!(!waits(Duration::ZERO));
+        assert!(!waits(&retry, ConnectionRefused, Duration::ZERO));
+        assert!(!waits(&retry, ConnectionRefused, LIMIT));
         retry.run(|| Ok(())).unwrap();
-        assert!(waits(Duration::ZERO));
+        assert!(waits(&retry, ConnectionRefused, LIMIT));
     }
 }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use prism_background::{CallFailure, RetryBudget};
 use prism_gateway::backups::OperationProgress;
 use prism_protocol::data_tasks::child::BUCKET_OUTAGE_LIMIT;
 use prism_protocol::data_tasks::{
@@ -9,7 +10,7 @@ use prism_protocol::data_tasks::{
 };
 use prism_state::OperationRecord;
 use prism_types::{Backoff, Name, NodeId, Rejection};
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use crate::Backups;
 use crate::repository::is_bucket_outage;
@@ -67,19 +68,15 @@ impl Operation {
         step: impl Fn() -> F,
     ) -> Result<T, Rejection> {
         let session = self.service.session(name).await?;
-        let (started, mut retries) = (Instant::now(), 0);
+        let mut retries = RetryBudget::new(OPEN_BACKOFF, BUCKET_OUTAGE_LIMIT);
         loop {
-            match step().await {
-                Err(error)
-                    if is_bucket_outage(&session.record.location, &error)
-                        && started.elapsed() < BUCKET_OUTAGE_LIMIT =>
-                {
-                    self.set_phase("waiting for the bucket");
-                    sleep(OPEN_BACKOFF.delay(retries)).await;
-                    retries += 1;
-                }
+            let outage = match step().await {
+                Err(error) if is_bucket_outage(&session.record.location, &error) => error,
                 result => return result,
-            }
+            };
+            let pause = retries.pause_after(&CallFailure::later(&outage));
+            self.set_phase("waiting for the bucket");
+            sleep(pause.ok_or(outage)?).await;
         }
     }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use prism_protocol::data_tasks::DataTaskSpec;
 use prism_state::{
-    BackupCommand, BackupIntegrity, BackupKey, BackupRecord, CATALOG_BATCH_MAX, DataSubject, State,
+    BackupCommand, BackupIntegrity, BackupKey, BackupRecord, CATALOG_BATCH_MAX, State,
 };
 use prism_types::{ConditionKind, Name, Reason, Rejection, TimeMs};
 use tokio::time::Instant;
@@ -115,7 +115,7 @@ pub(crate) async fn read_part(
     let mut found = catalog_entries(part, &snapshots);
     service
         .control
-        .read(|state| mark_orphans(state, &mut found))
+        .read(|state| state.mark_orphans(&mut found))
         .await;
     found.retain(|it| !missing.remove(&it.key) && it.time >= since);
     let missing = record_missing(service, missing).await?;
@@ -172,27 +172,6 @@ fn check_removed(state: &State, missing: &[BackupKey]) -> Result<(), Rejection> 
         "backup {id:.12} of {subject} is missing, but an operation still uses it; see `prismctl volume operations`"
     );
     Err(Rejection::retryable(Reason::Conflict, message))
-}
-
-/// Marks a subject's newest backup as final if the data is gone, or may have been created since.
-fn mark_orphans(state: &State, newest_first: &mut [BackupRecord]) {
-    let mut seen = BTreeSet::from([DataSubject::Cluster]);
-    for backup in newest_first {
-        let subject = &backup.key.subject;
-        if state.owns_backup(backup) && seen.insert(subject.clone()) {
-            let is_newer =
-                state.data_node(subject).is_some() && state.data_since(subject) > Some(backup.time);
-            let is_gone = state.last_data_node(subject).is_none();
-            // A copy from a move that the state forgot has a new record, but this backup's generation.
-            let is_same = match (subject, state.data_node(subject)) {
-                (DataSubject::Volume(key), Some(node)) => state
-                    .volume_on(key, node)
-                    .is_some_and(|it| (1..=it.backup_generation).contains(&backup.generation)),
-                _ => false,
-            };
-            backup.is_final |= (is_newer && !is_same) || is_gone;
-        }
-    }
 }
 
 pub(crate) async fn remove(service: &Backups, keys: &[BackupKey]) -> Result<(), Rejection> {

@@ -113,7 +113,5 @@ fn expected_generations(
         DataSubject::Replica { .. } => Some((0, state.disk_backup_generation(subject))),
         DataSubject::Sandbox { .. } | DataSubject::Cluster => None,
     };
-    let format = state.node(node).map(|it| it.record().facts.data_format);
-    let can_store = format.is_some_and(|it| DataFormat::from_reported(it) >= DataFormat::Turns);
-    Ok(expected.filter(|_| can_store))
+    Ok(expected.filter(|_| state.node_supports(node, DataFormat::Turns)))
 }

@@ -1,5 +1,7 @@
 //! Decides whether the backups in the catalog still protect their data.
 
+use std::collections::BTreeSet;
+
 use prism_types::{Condition, ConditionKind, Name, NodeId};
 
 use crate::{BackupRecord, DataSubject, RepositoryLocation, State};
@@ -42,6 +44,32 @@ impl State {
             && newest_first
                 .take_while(|it| it.position() >= backup.position())
                 .any(|it| it.is_final && it.cluster == backup.cluster)
+    }
+
+    /// Marks each subject's newest listed backup as final if the data is gone, or may have been
+    /// created since.
+    pub fn mark_orphans(&self, newest_first: &mut [BackupRecord]) {
+        let mut seen = BTreeSet::from([DataSubject::Cluster]);
+        for backup in newest_first {
+            if self.owns_backup(backup) && seen.insert(backup.key.subject.clone()) {
+                backup.is_final |= self.is_orphan(backup);
+            }
+        }
+    }
+
+    fn is_orphan(&self, backup: &BackupRecord) -> bool {
+        let subject = &backup.key.subject;
+        let Some(node) = self.data_node(subject) else {
+            return self.last_data_node(subject).is_none();
+        };
+        // A copy from a move that the state forgot has a new record, but this backup's generation.
+        let has_generation = match subject {
+            DataSubject::Volume(key) => self
+                .volume_on(key, node)
+                .is_some_and(|it| (1..=it.backup_generation).contains(&backup.generation)),
+            _ => false,
+        };
+        self.data_since(subject) > Some(backup.time) && !has_generation
     }
 
     /// Whether another cluster wrote the backup before its namespace was created here. It may

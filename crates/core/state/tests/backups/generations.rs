@@ -172,3 +172,24 @@ fn a_copy_from_a_forgotten_move_becomes_the_current_one() {
         assert_eq!(w.state.data_node(&db()), Some(node_id(1)));
     }
 }
+
+#[test]
+fn a_listed_backup_stays_current_if_a_later_copy_has_its_generation() {
+    for (stored, is_final) in [(0, true), (4, true), (5, false)] {
+        let mut w = world();
+        let mut listed = [BackupRecord {
+            generation: 5,
+            ..entry(Id(99), w.now)
+        }];
+        w.ok(report(1, &[]));
+        pass(&mut w, HOUR);
+        let mut target = report(1, &[DB]);
+        if let Command::Cluster(ClusterCommand::RegisterNode(node)) = &mut target {
+            node.offers.volume_generations.insert(DB.into(), 1);
+            node.offers.backup_generations.insert(DB.into(), stored);
+        }
+        w.ok(target);
+        w.state.mark_orphans(&mut listed);
+        assert_eq!(listed[0].is_final, is_final, "generation {stored}");
+    }
+}

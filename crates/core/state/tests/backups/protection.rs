@@ -1,4 +1,4 @@
-//! Tests repositories that depend on a node.
+//! Tests whether backups still protect their data, also in repositories that depend on a node.
 
 use super::*;
 
@@ -117,4 +117,34 @@ fn a_new_namespace_gets_no_backups_of_an_earlier_one() {
         w.ok(BackupCommand::AddBackups(vec![backup]));
         assert_eq!(w.state.backups().count(), count);
     }
+}
+
+#[test]
+fn a_listing_marks_only_the_newest_backup_of_a_removed_volume_as_final() {
+    let w = world();
+    let mut listed = [3, 2, 1].map(|id| entry(Id(id), w.now));
+    for backup in &mut listed[1..] {
+        backup.key.subject = DataSubject::Volume("default.removed".to_owned());
+    }
+    w.state.mark_orphans(&mut listed);
+    assert_eq!(listed.map(|it| it.is_final), [false, true, false]);
+}
+
+#[test]
+fn a_lost_volume_has_no_condition_while_it_is_being_restored() {
+    let mut w = world();
+    let restore = OperationKind::Restore {
+        backup: back_up(&mut w),
+        to: None,
+        stop: false,
+    };
+    let is_reported = |w: &World| has_condition(w, ConditionKind::VolumeUnavailable);
+    w.ok(report(0, &[]));
+    assert!(is_reported(&w));
+    let id = queue(&mut w, restore, db());
+    assert!(!is_reported(&w));
+    w.ok(BackupCommand::Start(id));
+    assert!(!is_reported(&w));
+    w.ok(failure(id));
+    assert!(is_reported(&w));
 }

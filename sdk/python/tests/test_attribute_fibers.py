@@ -92,6 +92,13 @@ class Crawler(prism.Actor):
     async def counting_after_that_step(self):
         await self.with_a_step_before_the_loop(10)
 
+    async def counting_with_the_loops_function(self):
+        async with prism.fiber("f", 0) as fiber:
+            start = fiber.state
+            self.count += await fetch(10)
+            for page in range(start, PAGES):
+                await fiber.stash.aio(await fetch(page) + 1)
+
     async def counting_before_and_in_the_loop(self):
         async with prism.fiber("f", 0) as fiber:
             start = fiber.state
@@ -289,6 +296,7 @@ class StashedEdits(unittest.TestCase):
         for scenario in (
             "counting_before_and_in_the_loop",
             "counting_after_that_step",
+            "counting_with_the_loops_function",
             "counting_before_each_read",
         ):
             outcome("chat", scenario)
@@ -304,6 +312,19 @@ class StashedEdits(unittest.TestCase):
         for scenario in "with_code_after_the_read", "counting_before_each_read":
             with self.subTest(scenario), self.assertRaisesRegex(prism.StepFailed, "cannot tell whether"):
                 outcome("call", scenario, crash_in=1)
+
+    @patch("prism.agents.attribute_heads.mark", lambda *_: None)
+    def test_a_crash_before_the_marker_fails_a_replay_that_counts_after_a_setup_step(self):
+        for scenario, page in product(
+            ("counting_after_that_step", "counting_with_the_loops_function"), (1, 2)
+        ):
+            with self.subTest((scenario, page)), self.assertRaisesRegex(prism.StepFailed, "count: a replay"):
+                outcome("call", scenario, crash_in=page)
+
+    @patch("prism.agents.attribute_heads.mark", lambda *_: None)
+    def test_a_crash_before_the_marker_spares_a_setup_step_without_changes(self):
+        for page in 1, 2:
+            self.assertEqual(outcome("call", "with_a_step_before_the_loop", crash_in=page)[0], [0, 1, 2])
 
     def test_a_fiber_may_be_inside_a_fiber_or_a_step(self):
         self.assert_unaffected("nested", "in_a_retried_step")

@@ -1,12 +1,15 @@
 """Tests that a replay repeats a step's changes to its arguments."""
 
+import array
 import asyncio
 import contextlib
 import io
+import socket
 import sys
 import threading
 import unittest
 from dataclasses import dataclass, field
+from unittest.mock import patch
 
 from memory_agent import MemoryAgent
 
@@ -21,6 +24,12 @@ from prism.testing import Runner
 class Cart:
     items: list = field(default_factory=list)
     total: int = 0
+
+
+@dataclass
+class Model:
+    def __post_init__(self):
+        self.weights = array.array("i", [1])
 
 
 class Mutations(unittest.TestCase):
@@ -153,13 +162,98 @@ class Mutations(unittest.TestCase):
         agent = MemoryAgent()
         with contextlib.redirect_stderr(io.StringIO()):
             agent.run(lambda: add({}))
-        with self.assertRaisesRegex(Stopped, "made to `cache`, because it cannot be stored"):
-            agent.run(lambda: add({}))
+        for _ in range(2):
+            with self.assertRaisesRegex(Stopped, "made to `cache`, because it cannot be stored"):
+                agent.run(lambda: add({}))
         agent.run(repeating)
 
     def test_a_replay_does_without_a_cached_connection(self):
-        connect, agent = prism.step(lambda cache: cache.update(client=io.StringIO()) or 1), MemoryAgent()
-        self.assertEqual([agent.run(lambda: connect({})) for _ in range(2)], [1, 1])
+        with socket.socket() as client:
+            connect, agent = prism.step(lambda cache: cache.update(client=client) or 1), MemoryAgent()
+            self.assertEqual([agent.run(lambda: connect({})) for _ in range(2)], [1, 1])
+
+    def test_a_replay_stops_without_a_buffer_or_a_generator(self):
+        for value in io.StringIO("draft"), (page for page in range(3)):
+            keep, agent = (
+                prism.step(lambda cache, it=value: cache.update(it=it), ignore=["it"]),
+                MemoryAgent(),
+            )
+            agent.run(lambda keep=keep: keep({}))
+            with self.subTest(value), self.assertRaisesRegex(Stopped, "made to `cache`"):
+                agent.run(lambda keep=keep: keep({}))
+
+    def test_a_replay_stops_at_an_older_object_of_the_same_type(self):
+        @prism.step
+        def train(model):
+            model.weights = array.array("i", [2])
+
+        agent = MemoryAgent()
+        agent.run(lambda: train(Model()))
+        with self.assertRaisesRegex(Stopped, "made to `model`, because it cannot be stored"):
+            agent.run(lambda: train(Model()))
+
+    def test_a_later_addition_replaces_a_missing_one_only_after_a_stop(self):
+        @prism.step
+        def add(cart):
+            cart.total += 1
+
+        def main():
+            add(cart := Cart())
+            cart.total += 1
+
+        agent = MemoryAgent()
+        with patch("prism.agents.interference.Interference.is_possible", lambda _: True):
+            agent.run(main)
+        with self.assertRaisesRegex(Stopped, "made to `cart`"):
+            agent.run(main)
+        agent.run(main)
+
+    def assert_stops_after_both_changed_the_total(self, *, during_the_step):
+        @prism.step
+        async def add(cart):
+            cart.total += 1
+            while during_the_step and cart.total < 10:
+                await asyncio.sleep(0)
+
+        async def main():
+            task = asyncio.create_task(add(cart := Cart()))
+            await asyncio.sleep(0)
+            while not (is_replay or cart.total):
+                await asyncio.sleep(0)
+            cart.total += 10
+            await task
+
+        agent, is_replay = MemoryAgent(), False
+        agent.run(main)
+        is_replay = True
+        with self.assertRaisesRegex(Stopped, "made to `cart`"):
+            agent.run(main)
+
+    def test_a_replay_stops_if_another_task_changed_the_entry_during_the_step(self):
+        self.assert_stops_after_both_changed_the_total(during_the_step=True)
+
+    def test_a_replay_stops_if_another_task_changed_the_entry_before_the_step_returned(self):
+        self.assert_stops_after_both_changed_the_total(during_the_step=False)
+
+    def test_tasks_may_change_an_argument_that_their_steps_only_read(self):
+        @prism.step
+        async def price(cart, item):
+            await asyncio.sleep(item / 2000)
+            return item
+
+        async def buy(cart, item):
+            cost = await price(cart, item)
+            cart.total += cost
+            cart.items.append(item)
+
+        async def main():
+            cart = Cart()
+            await asyncio.gather(*(buy(cart, item) for item in range(1, 9)))
+            return cart
+
+        for seed in range(5):
+            agent = MemoryAgent(seed)
+            self.assertEqual(agent.run(main), agent.run(main))
 
     def test_a_replay_repeats_a_failed_steps_change_and_stops_at_a_cancelled_ones(self):
         @prism.step(on_exhausted="raise", max_attempts=2)

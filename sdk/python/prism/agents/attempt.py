@@ -24,7 +24,7 @@ from ..errors import (
     describe,
     print_traceback,
 )
-from .argument_steps import UnfinishedChanges
+from .argument_steps import ArgumentRecords
 from .attribute_records import SKIPPED, split_record
 from .attribute_steps import record_cancelled, record_failed
 from .carried_calls import CALL_MEMO
@@ -131,6 +131,7 @@ async def run_step(
     try:
         step = {**await perform(scope, call), "name": name}
         result = mutations.restore(result_of(step))
+        local.note_return()
         if edits and (record := split_record(step)[1]):
             if SKIPPED in step:
                 edits.note_skipped(record)
@@ -141,9 +142,10 @@ async def run_step(
         is_cancelled = isinstance(error, StepCancelled) or is_task_cancellation(error)
         if (is_cancelled or isinstance(error, StepFailed)) and not scope.session.stopping:
             if not local.has_run:
-                local.unfinished.restore()
+                local.records.restore_unfinished()
             elif is_cancelled:
                 block(local.record_changes())
+            local.note_return()
         mutations.close()
         if is_cancelled:
             record_cancelled(scope, name, has_run=local.has_run)
@@ -174,7 +176,7 @@ class LocalStep:
         mutations: Mutations | None = None,
     ) -> None:
         self.mutations = mutations or Mutations(scope.session, request["name"], {})
-        self.unfinished = UnfinishedChanges(scope, self.mutations)
+        self.records = ArgumentRecords(scope, self.mutations)
         self._scope, self._session, self._request = scope, scope.session, request
         self._function, self._retries, self._encode = function, retries, encode
         self.writes = bool(request.get("writes"))
@@ -214,9 +216,13 @@ class LocalStep:
     async def record_changes(self) -> None:
         """Record the argument changes of an attempt without a result."""
         try:
-            await self.unfinished.record()
+            await self.records.record_unfinished()
         except ApiError as error:
             self._session.halt(f"cannot record what step {self.mutations.step} changed: {error}; fix that")
+
+    def note_return(self) -> None:
+        """Record the arguments as the program gets them back. A replay checks them at the same point."""
+        (self.records.record_return if self.has_run else self.records.check_return)()
 
     async def close(self) -> None:
         """End the attempt of a cancelled task. An open step would block saves and suspension."""

@@ -22,7 +22,7 @@ from .attribute_watcher import AttributeWatcher
 from .attributes import Attributes
 from .branches import pool_branch
 from .history import ancestors
-from .lost_changes import LostChange, first_problem
+from .lost_changes import ChangeCheck, first_problem
 from .mutations import Mutations
 from .scope import Scope, known_scope, resolved
 from .session import VALUE_BYTES_MAX, Json, Session
@@ -63,7 +63,7 @@ class AttributeEdits:
         self._resumed: dict[str, int] = {}
         self._users: dict[str, dict[str, int]] = {}
         self._graphs: list[NodeChanges] = []
-        self.lost_changes: list[LostChange] = []
+        self.change_checks: list[ChangeCheck] = []
 
     @property
     def awaited(self) -> dict[str, Mutations]:
@@ -172,8 +172,11 @@ class AttributeEdits:
                         graph.check(scope.memo.path)
 
     def _end_heads(self, scope: Scope, step: str) -> None:
-        for edits in filter(None, map(self._fibers.get, (scope.path, *ancestors(scope.path)))):
+        for edits in self._fibers_around(scope):
             edits.end_head(step)
+
+    def _fibers_around(self, scope: Scope) -> Iterator[FiberEdits]:
+        return filter(None, map(self._fibers.get, (scope.path, *ancestors(scope.path))))
 
     def stash(self, scope: Scope, state: Any, state_bytes: int) -> tuple[Json, Callable[[], None]]:
         """Return the fields of a stash that keeps the fiber's changes, and a function to call after it."""
@@ -293,7 +296,7 @@ class AttributeEdits:
             self.refuse(*missing)
         if self._error:
             raise self._error
-        if problem := first_problem(self.lost_changes):
+        if problem := first_problem(self.change_checks, stops_agent=False):
             raise UsageError(problem)
 
     def _note(self, edit: Edit) -> None:
@@ -307,6 +310,12 @@ class AttributeEdits:
         """Fail a strict turn if an edit stands for a change that a replay would lose."""
         if edit.get("is_certain") and self._is_strict:
             self.refuse(attribute_of(edit), edit["cause"])
+
+    def refuse_in_fiber(self, scope: Scope, name: str, cause: str) -> None:
+        """Fail the turn, and any replay that continues from a later stash of the fibers around a scope."""
+        self.refuse(name, cause)
+        for edits in self._fibers_around(scope):
+            edits.log.add_loss(lost_edit(name, cause, is_certain=False))
 
     def refuse(self, name: str, cause: str) -> None:
         """Fail the turn at its end, because a framework would hand an exception to the model."""

@@ -2,21 +2,23 @@
 
 The code that precedes the first read of the fiber's `state` runs again in a replay. Its edits are
 therefore left out, and the others are repeated at that read. Without such a read, they are repeated
-when the block begins. `attribute_heads` checks the one-time code that follows.
+when the block begins. `attribute_heads` and `attribute_setup` check the one-time code that follows.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import suppress
+from dataclasses import asdict
 from typing import TYPE_CHECKING, Any
 
 from .._changes import ABSENT, children, dump
 from .._json import digest, dumps
-from .attribute_heads import Head, recorded_head, summarize_call, summarize_edits
+from .attribute_heads import Head, recorded_head, summarize_call, summarize_edits, summarize_step
 from .attribute_log import EditLog
-from .attribute_records import RECORD_KEY, UNRECORDABLE, Edit, attribute_of, lost_edit, with_record
+from .attribute_records import RECORD_KEY, UNRECORDABLE, Edit, attribute_of, with_record
 from .attribute_replay import AttributeReplay
+from .attribute_setup import SetupCheck
 from .session import VALUE_BYTES_MAX, Json
 from .state_changes import assign
 
@@ -52,6 +54,7 @@ class FiberEdits:
         self._opening: str | None = header.get("opening")
         # Whether only the head after the stash can show that the preamble is no part of the loop.
         self._needs_marker: bool = header.get("needs_marker", False)
+        self._setup, self._first_calls = SetupCheck(**header.get("setup", {})), set[str]()
         self._is_resuming, self._expected = bool(record), recorded_head(scope) if record else None
         self._head: list[Edit] | None = []
         self._head_has_read = self._is_in_setup = self._has_stashed = self._is_first_stash = False
@@ -85,38 +88,61 @@ class FiberEdits:
 
     def end_head(self, step: str = "", *, is_last: bool = False) -> None:
         """Note a step, action, stash or inner fiber. `is_last` stands for the end of the block."""
-        if self._head is None:
-            return
+        if self._head is not None:
+            self._end_head(step, is_last=is_last)
+        elif not (self._has_record or self._has_stashed or is_last):
+            self._note_first_call(self._setup.summarize(step))
+        if is_last and self._setup.assumed:
+            self._note_loop_call(summarize_call(step))
+
+    def _note_first_call(self, call: str) -> None:
+        # Each check scans the attributes, and a block may have thousands of steps.
+        if call not in self._first_calls and not _names(self.log.peek()):
+            self._setup.safe_calls.append(call)
+        self._first_calls.add(call)
+
+    def _note_loop_call(self, call: str) -> None:
+        if miscounted := self._setup.note_loop_call(call):
+            self._lose(miscounted, _AMBIGUOUS)
+
+    def _end_head(self, step: str, *, is_last: bool) -> None:
         if self._unrestored:
             self._end_preamble()
         while self._withheld:
             items, start, added = self._withheld.pop()
             if not _are_equal(items[start : start + len(added)], added):
                 items[start:start] = added
-        call, expected = summarize_call(step), self._expected
+        call, expected = self._setup.summarize(step), self._expected
+        is_opening = summarize_call(step) == self._opening
         if self._is_resuming and expected and expected.call != call and not is_last and step != _STASH:
             # The steps before the loop run again too, so the head lasts until the loop's first step.
-            self._is_in_setup |= call == self._opening
+            self._is_in_setup |= is_opening
             if self._is_in_setup:
                 return
         self._flush()
-        head, self._head, self._awaits_first_read = self._head, None, False
+        head, self._head, self._awaits_first_read = self._head or [], None, False
         if self._opening is None:
             self._opening, self._once = call, sorted(_names(head))[:_ONCE_MAX]
+            self._setup.first_step = summarize_step(step)
         elif self._is_resuming:
             self._check_head(head)
+            if expected:
+                self._note_loop_call(expected.call)
+            elif is_opening and self._setup.is_unproven(call):
+                self._setup.assumed = call
         else:
-            self._record_head(head, call, is_last=is_last)
+            may_have_setup = not is_opening or self._setup.is_unproven(call)
+            self._record_head(head, call, is_last=is_last, may_have_setup=may_have_setup)
+            self._note_loop_call(call)
 
-    def _record_head(self, head: list[Edit], call: str, *, is_last: bool) -> None:
+    def _record_head(self, head: list[Edit], call: str, *, is_last: bool, may_have_setup: bool) -> None:
         # After a single iteration, nothing shows whether the first head belonged to the loop.
         is_unproven = is_last and self._is_first_stash
         changed = _names(head)
         skipped = sum(
             1 << at for at, name in enumerate(self._once) if name not in changed and not is_unproven
         )
-        has_setup = self._owned and call != self._opening
-        if skipped or changed & self._owned or self._needs_marker or has_setup:
+        if skipped or changed & self._owned or self._needs_marker or (self._owned and may_have_setup):
             Head(skipped, call, summarize_edits(head, self._owned)).record(self.scope)
         self._once = [name for name in self._once if name not in changed]
 
@@ -151,7 +177,7 @@ class FiberEdits:
     def stash(self, state: Any, state_bytes: int) -> tuple[Json, Callable[[], None]]:
         """Return the fields of a `stash` call, and the function to call once Prism has stored them."""
         self.end_head(_STASH)
-        self._flush()
+        after_head = _names(self._flush())
         new, self._unstashed = self._unstashed, []
         limit = min(_RECORD_BYTES_MAX, VALUE_BYTES_MAX - state_bytes - 2 * len(dumps([*self._values])) - 1000)
         self.log.compact(limit, f"{UNRECORDABLE}: the changes in a fiber exceed 4 MiB")
@@ -161,6 +187,8 @@ class FiberEdits:
         self._owned |= _names([*self._preamble, *new])
         self._is_first_stash = not (self._has_record or self._has_stashed)
         self._needs_marker = self._is_first_stash and bool(_names(self._preamble))
+        if self._is_first_stash:
+            self._setup.attribute = min(after_head, default=None)
         is_needed = bool(count or self._preamble)
         header = {
             "at_read": self._is_at_read,
@@ -168,6 +196,7 @@ class FiberEdits:
             "once": self._once,
             "opening": self._opening,
             "needs_marker": self._needs_marker,
+            "setup": asdict(self._setup),
         }
 
         def committed() -> None:
@@ -199,8 +228,7 @@ class FiberEdits:
         self.log.flush()
 
     def _lose(self, name: str, cause: str) -> None:
-        self._turn.refuse(name, cause)
-        self.log.add_loss(lost_edit(name, cause, is_certain=False))
+        self._turn.refuse_in_fiber(self.scope, name, cause)
 
     def _withhold(self, state: Any) -> None:
         """Take out the restored items that `state` has too, until the head shows whether it adds them itself.

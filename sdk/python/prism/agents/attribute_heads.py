@@ -47,6 +47,11 @@ def summarize_call(name: str) -> str:
     return digest(re.split("[:@#]", name.rpartition("/")[2])[0])[:6]
 
 
+def summarize_step(name: str) -> str:
+    """Summarize the function and the arguments of a step."""
+    return digest([re.split("[@#]", name.rpartition("/")[2])[0]])[:6]
+
+
 def summarize_edits(edits: list[Edit], names: Set[str]) -> str:
     """Summarize the edits to some attributes, without the tokens that differ in each process."""
     own = [it for it in edits if attribute_of(it) in names and it["kind"] not in ("hold", "contents")]

@@ -49,6 +49,13 @@ class EditLog:
         self._bytes += len(dumps(new))
         return new
 
+    def peek(self) -> list[Edit]:
+        """Return the edits that `flush` would add."""
+        if self._is_abandoned:
+            return []
+        pending = self._recent.peek()
+        return _own([*self._new, *pending])
+
     def take(self) -> list[Edit]:
         """Return all edits, and start again from the attributes' current values."""
         self.flush()

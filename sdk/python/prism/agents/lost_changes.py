@@ -2,25 +2,40 @@
 
 from __future__ import annotations
 
+import hashlib
+import io
+import pickle
+from collections.abc import AsyncGenerator, Callable, Generator
 from contextlib import suppress
 from typing import Any, NamedTuple
 
 from .._changes import ABSENT, Path, dump, lookup
 from .._json import digest
 
+# These can be closed too, but a program cannot open their contents again.
+_HOLDS_DATA = (io.BytesIO, io.StringIO, Generator, AsyncGenerator)
+
+
+def is_connection(value: Any) -> bool:
+    """Return whether a value belongs to its process, so that a program opens it again when it is missing."""
+    has_close = any(hasattr(type(value), name) for name in ("close", "aclose"))
+    return has_close and not isinstance(value, _HOLDS_DATA)
+
 
 def summarize(value: Any) -> str:
-    """Summarize an entry's contents, or its type if it cannot be stored."""
+    """Summarize an entry's contents, or its type if they cannot be read."""
     with suppress(Exception):  # Serializers are the program's code.
         return digest([] if value is ABSENT else [dump(value)])[:8]
+    with suppress(Exception):
+        return hashlib.sha256(pickle.dumps(value, pickle.HIGHEST_PROTOCOL)).hexdigest()[:8]
     return type(value).__name__
 
 
-def summarize_at(arguments: dict[str, Any], path: Path) -> str:
-    """Summarize an entry that may not exist."""
+def entry_at(arguments: dict[str, Any], path: Path) -> Any:
+    """Return an entry, or `ABSENT` if it or one of its parents does not exist."""
     with suppress(LookupError, TypeError, AttributeError):
-        return summarize(lookup(arguments, path))
-    return summarize(ABSENT)
+        return lookup(arguments, path)
+    return ABSENT
 
 
 class LostChange(NamedTuple):
@@ -29,20 +44,56 @@ class LostChange(NamedTuple):
     step: str
     arguments: dict[str, Any]
     path: Path
+    # The summaries of the entry without and with the change.
+    old: str
     new: str
     cause: str
 
+    def entry(self) -> Any:
+        """Return the entry's current value."""
+        return entry_at(self.arguments, self.path)
+
+    def is_present(self) -> bool:
+        """Return whether the entry has the contents that it had in the first run."""
+        return summarize(self.entry()) == self.new
+
+
+class ChangeCheck:
+    """The changes that were missing when a replayed step returned.
+
+    `has_stopped` tells that they have stopped the agent before, and that an operator has resumed it.
+    """
+
+    def __init__(
+        self, changes: list[LostChange], note_stop: Callable[[], None], *, has_stopped: bool
+    ) -> None:
+        self._changes, self.note_stop, self._has_stopped = changes, note_stop, has_stopped
+        # A later addition can reach a missing number by coincidence.
+        self._numbers = [change for change in changes if type(change.entry()) in (int, float)]
+
     def problem(self) -> str | None:
-        """Describe the change unless it is present by now."""
-        if summarize_at(self.arguments, self.path) == self.new:
+        """Describe the first change that other code has not made up for."""
+        missing = [change for change in self._changes if not change.is_present()]
+        if self._has_stopped:
+            missing = [change for change in missing if summarize(change.entry()) == change.old]
+        else:
+            missing += self._numbers
+        if not missing:
             return None
+        first = missing[0]
         return (
-            f"a replay cannot repeat the change that step {self.step} made to `{self.path[0]}`, "
-            f"because {self.cause}; make that change after the step"
+            f"a replay cannot repeat the change that step {first.step} made to `{first.path[0]}`, "
+            f"because {first.cause}; make that change after the step"
         )
 
 
-def first_problem(changes: list[LostChange]) -> str | None:
+def first_problem(checks: list[ChangeCheck], *, stops_agent: bool) -> str | None:
     """Empty the list, and describe the first change that is still missing."""
-    pending, changes[:] = changes[:], []
-    return next(filter(None, map(LostChange.problem, pending)), None)
+    pending, checks[:] = checks[:], []
+    problems = {check: problem for check in pending if (problem := check.problem())}
+    first = next(iter(problems.values()), None)
+    if not (first and stops_agent):
+        return first
+    for check in problems:
+        check.note_stop()
+    return f"{first} (once resumed, the agent accepts any new value in that entry)"

@@ -12,7 +12,7 @@ from .._json import digest, dumps
 from ..errors import describe
 from .attribute_records import split_record
 from .interference import Interference
-from .lost_changes import LostChange, summarize, summarize_at
+from .lost_changes import LostChange, entry_at, is_connection, summarize
 from .session import VALUE_BYTES_MAX, Json, Session
 
 _CHANGES = "$prism.changes"
@@ -41,6 +41,10 @@ class Mutations:
         self._executed = False
         # The path, the old and new contents, and the cause of each change that cannot be recorded.
         self._lost: list[list[Any]] = []
+        # The contents of the first changed entries when the last attempt ended.
+        self._outcomes: dict[Path, str] = {}
+        # The changes that a replay of the step has not repeated.
+        self.missing: dict[Path, LostChange] = {}
         # In an actor's turn, the values that the function reaches as free variables and globals.
         self.variables: Json = {}
         # Whether a replay may skip the step, but run the code around its graph.
@@ -75,6 +79,9 @@ class Mutations:
 
     def _edits(self) -> list[Any]:
         changes = self._changes()
+        self._outcomes = {
+            path: summarize(new) for path, _, new in changes[:_LOST_MAX] if not is_connection(new)
+        }
         if changes and self._interference.is_possible():
             self._lose(changes, "other tasks or threads were running")
             return []
@@ -88,12 +95,25 @@ class Mutations:
                 dumps(edit)
                 edits.append([digest(edit)[:8], fingerprint(old), *edit])
             except Exception as error:  # The effect has happened, so the step must complete.
-                # A connection belongs to its process, so a program opens it again when it is missing.
-                if any(hasattr(type(new), name) for name in ("close", "aclose")):
+                if is_connection(new) and (old is ABSENT or old is None or is_connection(old)):
                     self._report_lost([(path, old, new)])
                 else:
                     self._lose([(path, old, new)], f"it cannot be stored ({describe(error)[:200]})")
         return edits
+
+    def overwritten(self) -> list[Any]:
+        """Return the path and contents of each entry that other code has changed since the attempt."""
+        found = []
+        for path, outcome in self._outcomes.items():
+            if (new := summarize(entry_at(self.arguments, path))) != outcome:
+                with suppress(Exception):  # A key that cannot be stored cannot identify a later step either.
+                    found.append([dump(path), new])
+        return found
+
+    def expect_overwritten(self, entries: list[Any]) -> None:
+        """Require the contents that `overwritten` gave in the first run, instead of the step's own."""
+        for path, new in entries:
+            self._expect(load(path), new, "other code changed the same entry before the step returned")
 
     def restore(self, recorded: Any) -> Any:
         """Return the step's result. In a replay, also repeat its changes."""
@@ -105,9 +125,7 @@ class Mutations:
             try:
                 self._replay(record)
                 for path, old, new, cause in record.get("lost", ()):
-                    # Otherwise other code has changed the entry, as it may have in the first run.
-                    if summarize_at(self.arguments, load(path)) == old:
-                        self._expect(load(path), new, cause)
+                    self._expect(load(path), new, cause, old)
             except Exception as error:  # An upgrade has changed a class.
                 self._expect((min(self.arguments),), "", f"its record does not fit ({describe(error)})")
         return recorded["result"]
@@ -139,10 +157,9 @@ class Mutations:
             if path != newer:
                 self._expect(path, summarize(value), "its contents differ from those that the step saw")
 
-    def _expect(self, path: Path, new: str, cause: str) -> None:
-        """Fail the turn, or else the agent before its next new step, unless other code makes the change."""
-        owner = self._session.attribute_edits or self._session
-        owner.lost_changes.append(LostChange(self.step, self.arguments, path, new, cause))
+    def _expect(self, path: Path, new: str, cause: str, old: str | None = None) -> None:
+        old = old or summarize(entry_at(self.arguments, path))
+        self.missing[path] = LostChange(self.step, self.arguments, path, old, new, cause)
 
     def close(self) -> None:
         """Note the end of the step, whatever its outcome."""

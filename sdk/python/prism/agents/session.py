@@ -17,7 +17,7 @@ from ..errors import ApiError, Cancelled, StepCancelled, StepFailed, StepTimeout
 from .attribute_records import split_record
 from .cancellations import NAMES_MAX, Cancellations, is_cancelled
 from .history import History
-from .lost_changes import LostChange, first_problem
+from .lost_changes import ChangeCheck, first_problem
 from .receivers import Receivers
 from .thread_order import ThreadOrder
 from .transport import SocketTransport
@@ -80,7 +80,7 @@ class Session:
         self.dropped: list[str] = []
         # The warnings that were printed, so that a loop does not repeat them.
         self.warnings: set[object] = set()
-        self.lost_changes: list[LostChange] = []
+        self.change_checks: list[ChangeCheck] = []
         # An adapter's check of each call, which returns a reason to halt.
         self.guard: Callable[[str, Json], str | None] | None = None
         # During an `on_message` turn, functions that learn before its commit whether its changes are kept.
@@ -182,7 +182,8 @@ class Session:
         """Send a call. All calls are idempotent, so an outage of any length only delays them."""
         if name != "fail" and (problem := self._halted or (self.guard and self.guard(name, body))):
             self.halt(problem)
-        if self.lost_changes and self._is_new(name, body) and (problem := first_problem(self.lost_changes)):
+        is_due = self.change_checks and self._is_new(name, body)
+        if is_due and (problem := first_problem(self.change_checks, stops_agent=True)):
             self.halt(problem)
         request, failures = dumps(body), 0
         if len(request) > _BODY_BYTES_MAX:

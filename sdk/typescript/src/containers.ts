@@ -67,9 +67,21 @@ export function valueAt(root: object, path: Path): unknown {
   return path.reduce<unknown>((object, key) => (kindOf(object) ? child(object as object, key) : undefined), root);
 }
 
-/** Tells only primitives apart. */
-export function summary(items: unknown[]): string {
-  return digest(items.map((item) => (Object(item) === item ? [] : [typeof item, String(item)]))).slice(0, 6);
+/** Returns a short digest of items and their contents, which `read` gives for each container. */
+export function summary(items: unknown[], read = itemsOf): string {
+  const enclosing = new Set<unknown>();
+  const contents = (item: unknown): unknown => {
+    if (Object(item) !== item) return [typeof item, String(item)];
+    const kind = kindOf(item);
+    if (!kind || enclosing.has(item)) return [];
+    enclosing.add(item);
+    const inner = read(item as object);
+    // `digest` ignores the order of a record's keys, which parallel code may add in any order.
+    const result = kind === "Object" ? Object.fromEntries(pairs(inner).map(([key, value]) => [key, contents(value)])) : inner.map(contents);
+    enclosing.delete(item);
+    return [kind, result];
+  };
+  return digest(items.map(contents)).slice(0, 6);
 }
 
 export function commonStart(old: unknown[], now: unknown[]): number {

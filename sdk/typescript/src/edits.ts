@@ -45,7 +45,7 @@ export function recordOf(json: Json | undefined): unknown {
 }
 
 interface ApplyOptions {
-  /** Whether a step that runs again may have repeated the edit. */
+  /** Whether the step that made the edit has run again, and may have repeated it. */
   mayBePresent?: boolean;
   /** Selects the parts to repeat. */
   applies?: (part: Part) => boolean;
@@ -62,7 +62,7 @@ export function applyEdit(root: object, edit: Edit, options: ApplyOptions = {}):
   if (parts.length < edit.parts.length && JSON.stringify(parts).includes('{"again":')) return CONFLICT;
   const find = (path: Path): object => {
     const found = valueAt(root, path);
-    if (!kindOf(found)) throw new RangeError(CONFLICT);
+    if (!kindOf(found)) throw new Error(CONFLICT);
     return found as object;
   };
   const created: object[] = [];
@@ -96,7 +96,7 @@ export function applyEdit(root: object, edit: Edit, options: ApplyOptions = {}):
     });
     for (const write of writes) write();
     return undefined;
-  } catch {
-    return CONFLICT;
+  } catch (error) {
+    return (error as Error).message;
   }
 }

@@ -10,7 +10,7 @@ import type { Change } from "./changes.ts";
 import type { Closure } from "./closures.ts";
 import { fill, itemsOf, kindOf, property } from "./containers.ts";
 import { type Edit, type Part, applyEdit, propertiesOf, propertyOf, recordOf, withEdits } from "./edits.ts";
-import { type Head, recordHead, recordedHead, summarizeCall, summarizeEdits } from "./fiber-heads.ts";
+import { type Head, isSameFunction, recordHead, recordedHead, summarizeCall, summarizeEdits } from "./fiber-heads.ts";
 import type { Scope } from "./scope.ts";
 import { type Locate, Shadow, outsideOf } from "./shadow.ts";
 import type { StashFields } from "./stashes.ts";
@@ -27,6 +27,7 @@ const STASH = "prism.stash";
 const AMBIGUOUS =
   "a replay runs the start of its fiber again, and cannot tell whether the stash has that change; " +
   "change it before the fiber, or after the loop's first step";
+const FIBER_VARIABLE = "a step added an object that may be declared inside a fiber; add a copy, or declare it before the fiber";
 
 /** The fields that a stash has beside its edits. */
 interface Header {
@@ -34,11 +35,17 @@ interface Header {
   /** The properties that the fiber has changed, and those that only its first head has. */
   owned: string[];
   once: string[];
-  /** The call that ended the first head. */
+  /** The call that ended the first head, which may precede the loop. */
   opening: string;
+  /** The call that ended the latest head after a stash, and so began an iteration. */
+  loopStart: string;
+  /** Whether a replay without a marker took `loopStart` from its own first call, which the next iteration must confirm. */
+  isLoopAssumed: boolean;
   /** Whether only the head after the stash can show that the preamble is no part of the loop. */
   needsMarker: boolean;
 }
+
+const NO_HEADER: Header = { atRead: false, owned: [], once: [], opening: "", loopStart: "", isLoopAssumed: false, needsMarker: false };
 
 /** The fields of a `stash` call. `commit` continues from them, once Prism has stored them. */
 export interface FiberStash {
@@ -84,9 +91,13 @@ export class FiberEdits {
 
   constructor(turn: TurnEdits, scope: Scope, stash: Stash | undefined, closure: Closure) {
     const record = recordOf(stash?.state) as (Header & { edits: Edit[] }) | undefined;
-    const { edits = [], atRead = false, owned = [], once = [], opening = "", needsMarker = false } = record ?? {};
-    [this.#turn, this.scope, this.#unrestored, this.#stashes] = [turn, scope, [...edits], record ? 2 : 0];
-    [this.#header, this.#closure] = [{ atRead, owned, once, opening, needsMarker }, closure];
+    const { atRead, owned, once, opening, loopStart, isLoopAssumed, needsMarker } = record ?? NO_HEADER;
+    this.#header = { atRead, owned, once, opening, loopStart, isLoopAssumed, needsMarker };
+    this.#turn = turn;
+    this.scope = scope;
+    this.#closure = closure;
+    this.#unrestored = [...(record?.edits ?? [])];
+    this.#stashes = record ? 2 : 0;
     [this.#recent, this.#first] = [new Shadow(turn.state), new Shadow(turn.state)];
     this.#awaitsFirstRead = !record || atRead;
     if (stash && record) this.#resuming = { expected: recordedHead(scope, stash.number), restored: new Map(), isInSetup: false };
@@ -95,7 +106,10 @@ export class FiberEdits {
 
   readonly #locate: Locate = (object, isInState) => {
     const path = this.#closure.pathOf(object, isInState);
-    return path && { of: this.scope.path, path };
+    if (path) return { of: this.scope.path, path };
+    // The stash drops the step, whose closure was the only way to find the object.
+    if (this.#turn.borrowed.has(object)) throw new Error(FIBER_VARIABLE);
+    return undefined;
   };
 
   #contains(prefix: string): boolean {
@@ -165,10 +179,7 @@ export class FiberEdits {
       if (!isRebuilt) fill(items, items.slice(0, start).concat(added, items.slice(start)));
     }
     const [call, header, resuming] = [summarizeCall(name), this.#header, this.#resuming];
-    if (resuming?.expected && resuming.expected.call !== call && name && name !== STASH) {
-      // The steps before the loop run again too, so the head lasts until the loop's first step.
-      if ((resuming.isInSetup ||= call === header.opening)) return;
-    }
+    if (name && name !== STASH && this.#precedesLoop(call)) return;
     this.#flush();
     const { edits } = this.#head;
     if (!header.opening) [header.opening, header.once] = [call, propertiesOf(edits).filter(Boolean).slice(0, ONCE_MAX)];
@@ -177,14 +188,45 @@ export class FiberEdits {
     [this.#head, this.#resuming, this.#awaitsFirstRead] = [undefined, undefined, false];
   }
 
+  /** The steps before the loop run again too, so the head of a replay lasts until the loop's first step. */
+  #precedesLoop(call: string): boolean {
+    const [header, resuming] = [this.#header, this.#resuming];
+    if (!resuming || resuming.expected?.call === call) return false;
+    if (!resuming.expected && this.#isLoopStart(call)) {
+      // Like a loop, the fiber has moved on to other arguments.
+      if (call !== header.loopStart) header.isLoopAssumed = false;
+      return false;
+    }
+    resuming.isInSetup ||= isSameFunction(call, header.opening);
+    if (!resuming.isInSetup || resuming.expected || header.loopStart) return resuming.isInSetup;
+    // The process died before any code followed the first stash. Most fibers have no step before their loop.
+    [header.loopStart, header.isLoopAssumed] = [call, true];
+    return false;
+  }
+
+  /** Notes the call that followed a stash. */
+  #noteLoopStart(call: string): void {
+    const { opening, loopStart, isLoopAssumed, owned } = this.#header;
+    const isConfirmed = loopStart === opening ? call === opening : isSameFunction(call, loopStart);
+    if (isLoopAssumed && !isConfirmed) this.#lose(`${owned.join(", ")}: ${AMBIGUOUS}`);
+    [this.#header.loopStart, this.#header.isLoopAssumed] = [call, false];
+  }
+
+  /** Returns whether an earlier iteration shows that this call begins one. Otherwise only a marker can show that. */
+  #isLoopStart(call: string): boolean {
+    const { opening, loopStart } = this.#header;
+    return call === loopStart || (call !== opening && isSameFunction(call, loopStart));
+  }
+
   #recordHead(edits: Edit[], call: string, isLast: boolean): void {
-    const [{ owned, once, opening, needsMarker }, changed] = [this.#header, propertiesOf(edits)];
+    const [{ owned, once, isLoopAssumed, needsMarker }, changed] = [this.#header, propertiesOf(edits)];
     // After a single iteration, nothing shows whether the first head belonged to the loop.
     const isUnproven = isLast && this.#stashes === 1;
     const skipped = once.reduce((bits, key, at) => (isUnproven || changed.includes(key) ? bits : bits | (1 << at)), 0);
-    if (skipped || needsMarker || owned.some((key) => call !== opening || changed.includes(key))) {
+    if (skipped || needsMarker || isLoopAssumed || owned.some((key) => !this.#isLoopStart(call) || changed.includes(key))) {
       recordHead(this.scope, { skipped, call, edits: summarizeEdits(edits, owned) });
     }
+    this.#noteLoopStart(call);
     this.#noteRepeated(changed);
   }
 
@@ -198,6 +240,7 @@ export class FiberEdits {
     const missing = skipped.filter((key) => !all.includes(key));
     const [key] = [...missing, ...changed, ...propertiesOf(this.#preamble), ...owned];
     if (missing.length > 0 || !isRight) this.#lose(`${key ?? "state"}: ${AMBIGUOUS}`);
+    if (expected) this.#noteLoopStart(expected.call);
     this.#noteRepeated(changed);
   }
 
@@ -210,6 +253,8 @@ export class FiberEdits {
   close(): void {
     if (this.scope.attempt && this.scope.stash) return;
     if (this.scope.stash) this.noteCall(this.scope);
+    // No iteration is left to confirm an assumption.
+    this.#noteLoopStart("");
     this.#turn.fibers.delete(this.scope.path);
   }
 

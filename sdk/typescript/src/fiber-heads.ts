@@ -11,8 +11,9 @@ import { ignore } from "./errors.ts";
 import type { Scope } from "./scope.ts";
 import { type Json, digest } from "./values.ts";
 
-// Journals hold this label.
+// Journals hold this label. A marker's name has the fields of its head in hexadecimal, in place of a digest.
 const LABEL = "prism.head";
+const FIELDS = /^(.{8})(.{12})(.{8})@/;
 
 /** The head after a stash. Bit N of `skipped` stands for the property N in the stash's list `once`. */
 export interface Head {
@@ -23,7 +24,7 @@ export interface Head {
 
 /** Records a marker. Without it, a replay accepts no change that the marker would allow, so nothing waits for it. */
 export function recordHead({ session, prefix, stash }: Scope, { skipped, call, edits }: Head): void {
-  const name = `${prefix}${LABEL}:${skipped}:${call}:${edits}@${stash}`;
+  const name = `${prefix}${LABEL}:${skipped.toString(16).padStart(8, "0")}${call}${edits}@${stash}`;
   const request = { name, stash, skippable: true, cleanup: true, wait: false, sleep: { for: 0 }, token: randomUUID() };
   session.connection.send("step", request).catch(ignore);
 }
@@ -32,13 +33,18 @@ export function recordHead({ session, prefix, stash }: Scope, { skipped, call, e
 export function recordedHead({ session: { history }, prefix }: Scope, stash: number): Head | undefined {
   const start = `${prefix}${LABEL}:`;
   const name = [...history.sequences.keys(), ...history.open].find((name) => name.startsWith(start) && name.endsWith(`@${stash}`));
-  const [skipped, call = "", edits = ""] = name?.slice(start.length).split(/[:@]/) ?? [];
-  return name ? { skipped: Number(skipped), call, edits } : undefined;
+  const [, skipped, call = "", edits = ""] = FIELDS.exec(name?.slice(start.length) ?? "") ?? [];
+  return skipped ? { skipped: parseInt(skipped, 16), call, edits } : undefined;
 }
 
-/** Summarizes the function that a step belongs to. */
+/** Summarizes the function of a step, and then its arguments. */
 export function summarizeCall(name: string): string {
-  return digest(name.slice(name.lastIndexOf("/") + 1).replace(/[:@#].*/, "")).slice(0, 6);
+  const call = name.slice(name.lastIndexOf("/") + 1).replace(/[@#].*/, "");
+  return digest(call.replace(/:.*/, "")).slice(0, 6) + digest(call).slice(0, 6);
+}
+
+export function isSameFunction(call: string, other: string): boolean {
+  return call.slice(0, 6) === other.slice(0, 6);
 }
 
 export function summarizeEdits(edits: Edit[], properties: string[]): string {

@@ -6,8 +6,11 @@ import { encode } from "./values.ts";
 
 const EMPTY: Record<string, object> = { Object: {}, Array: [], Map: new Map(), Set: new Set() };
 
-/** Finds a new object among the program's variables. `isInState` tells the objects that the state had before. */
-export type Locate = (object: unknown, isInState: (value: unknown) => boolean) => Outside | undefined;
+/**
+ * Finds a new object among the program's variables. `isInState` tells the objects that the state had before.
+ * Throws if a replay could not find the object again.
+ */
+export type Locate = (object: object, isInState: (value: unknown) => boolean) => Outside | undefined;
 
 /** The items that each object in a state had. */
 export class Shadow {
@@ -70,10 +73,11 @@ export class Shadow {
       if (at) return { at };
       if (again !== undefined) return { again };
       created.set(value, created.size);
-      const [empty, outside] = [EMPTY[kind], locate(value, (other) => this.has(other))];
+      const [empty, outside] = [EMPTY[kind], locate(value as object, (other) => this.has(other))];
       const item = { create: encode(empty ?? value, "a value"), ...(outside && { outside }) };
       return empty ? { ...item, items: itemsOf(value as object).map(describe) } : item;
     };
+    const oldSummary = (items: unknown[]) => summary(items, (object) => this.#items.get(object) ?? itemsOf(object));
     return [...changed].flatMap(([object, now]): Part[] => {
       const [at, old] = [pathOf(object), this.#items.get(object) ?? []];
       if (!at) return [];
@@ -81,10 +85,10 @@ export class Shadow {
         const [before, after] = [new Map(pairs(old)), new Map(pairs(now))];
         const keys = [...new Set([...after.keys(), ...before.keys()])].filter((key) => !Object.is(before.get(key), after.get(key)));
         const item = (key: string) => (after.has(key) ? { item: describe(after.get(key)) } : {});
-        return keys.map((key) => ({ at, key, old: summary([before.get(key)]), now: summary([after.get(key)]), ...item(key) }));
+        return keys.map((key) => ({ at, key, old: oldSummary([before.get(key)]), now: summary([after.get(key)]), ...item(key) }));
       }
       const keep = commonStart(old, now);
-      return [{ at, keep, old: summary(old.slice(keep)), now: summary(now.slice(keep)), items: now.slice(keep).map(describe) }];
+      return [{ at, keep, old: oldSummary(old.slice(keep)), now: summary(now.slice(keep)), items: now.slice(keep).map(describe) }];
     });
   }
 

@@ -7,6 +7,7 @@ import { randomUUID } from "node:crypto";
 import { isDeepStrictEqual } from "node:util";
 
 import { Closure } from "./closures.ts";
+import { kindOf } from "./containers.ts";
 import { type Edit, type Outside, applyEdit, recordOf, withEdits } from "./edits.ts";
 import { UsageError } from "./errors.ts";
 import { FiberEdits } from "./fiber-edits.ts";
@@ -23,9 +24,10 @@ const WRAPPER_BYTES = 200;
 /** The stash number of each fiber around some code, by path. */
 type Stashes = Record<string, number>;
 
-/** An edit with the fibers that it was made in. A later stash of one of them has it too. */
+/** An edit with the step and the fibers that it was made in. A later stash of one of those fibers has it too. */
 interface StepEdit {
   edit: Edit;
+  step: string;
   fibers: Stashes;
 }
 
@@ -33,12 +35,16 @@ export class TurnEdits {
   readonly state: object;
   /** The fibers whose stashes carry edits, by path. */
   readonly fibers = new Map<string, FiberEdits>();
+  /** The objects that steps took, or may have taken, from their variables. */
+  readonly borrowed = new WeakSet<object>();
   /** Whether a change that a replay would lose fails the first run too. Released methods are free to make one. */
   readonly #isStrict: boolean;
   readonly #unconfirmed = new Map<string, StepEdit>();
   readonly #seen = new Set<string>();
   /** The steps that have a mark, until they return a result. */
   readonly #marked = new Set<string>();
+  /** The steps whose functions this process has called. */
+  readonly #called = new Set<string>();
   /** The stash number that each fiber has continued from. */
   readonly #resumed = new Map<string, number>();
   /** The step that ran last, and the fibers around it. */
@@ -58,8 +64,12 @@ export class TurnEdits {
 
   /** Notes that code in `scope` is about to run. */
   enter(scope: Scope): void {
+    // A fiber needs to know what its steps have borrowed, so they come first.
+    if (this.#running > 0) this.#enterStep(scope);
     for (const fiber of this.fibers.values()) fiber.enter(scope.prefix);
-    if (this.#running === 0) return;
+  }
+
+  #enterStep(scope: Scope): void {
     const isInStep = scope.attempt !== undefined;
     const fibers = isInStep ? this.#stashesAround(scope) : this.#stepFibers;
     const step = scope.attempt?.name ?? this.#step;
@@ -93,9 +103,14 @@ export class TurnEdits {
     return (object, isInState) => {
       for (const of of steps) {
         const path = this.#closureOf(of, closures)?.pathOf(object, isInState);
-        if (path) return { of, path };
+        if (!path) continue;
+        this.borrowed.add(object);
+        return { of, path };
       }
-      return undefined;
+      const unsearched = [...closures.values()].find((closure) => closure.unsearched)?.unsearched;
+      if (!unsearched) return undefined;
+      this.borrowed.add(object);
+      throw new Error(`step ${this.#step} added an object that may belong to ${unsearched}; return the object and add it after the step`);
     };
   }
 
@@ -114,13 +129,14 @@ export class TurnEdits {
     if (!edit) return;
     const id = randomUUID().slice(-12);
     this.#seen.add(id);
-    this.#unconfirmed.set(id, { edit, fibers: this.#stepFibers });
+    this.#unconfirmed.set(id, { edit, step: this.#step, fibers: this.#stepFibers });
     this.checkRecordable(edit);
   }
 
   /** Calls a step's function, and returns the result to record. */
   async watch(step: string, body: () => Promise<Json>): Promise<Json> {
     this.#marked.delete(step);
+    this.#called.add(step);
     this.#running++;
     let result;
     try {
@@ -171,14 +187,18 @@ export class TurnEdits {
     this.#functions.delete(step);
   }
 
-  #repeat(scope: Scope, { edit, fibers }: StepEdit): void {
+  #repeat(scope: Scope, { edit, step, fibers }: StepEdit): void {
     const innermost = Object.keys(fibers).reduce((one, other) => (one.length > other.length ? one : other), "");
     for (const fiber of this.fibers.values()) fiber.enter(`${innermost}/`);
     const wasInStep = this.#isInStep;
     if (wasInStep) this.#switchTo(false);
     const closures = new Map<string, Closure>();
-    const find = ({ of, path }: Outside) => this.#closureOf(of, closures)?.at(path);
-    this.refuse(applyEdit(this.state, edit, { mayBePresent: scope.attempt !== undefined, outside: outsideOf(this.state, find) }));
+    const find = ({ of, path }: Outside) => {
+      const found = this.#closureOf(of, closures)?.at(path);
+      if (kindOf(found)) this.borrowed.add(found as object);
+      return found;
+    };
+    this.refuse(applyEdit(this.state, edit, { mayBePresent: this.#called.has(step), outside: outsideOf(this.state, find) }));
     if (wasInStep) this.#switchTo(true);
     this.enter(scope);
   }

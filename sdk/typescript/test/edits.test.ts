@@ -24,15 +24,16 @@ const PAGES = 3;
 const fetch = step("fetch", (page: number) => page);
 const inStep = (body: () => unknown, name = "change") => step(name, async () => void (await body()), { onCrash: "retry" })();
 
-/** Returns the state at the end of a turn, which with `replays` has restarted after every outcome. */
-async function outcome(scenario: Scenario, handler: "onMessage" | "run", replays: boolean): Promise<unknown> {
+/** Returns the state at the end of a turn. `replays` restarts the program after every outcome, or as a function chooses. */
+async function outcome(scenario: Scenario, handler: "onMessage" | "run", replays: boolean | ((runner: Runner) => void)): Promise<unknown> {
   const run = async (state: State) => {
     await scenario(state);
     await approval("Continue?");
     return inspect(state, { depth: null, maxArrayLength: null });
   };
-  const runner = new Runner({ replayAlways: replays });
+  const runner = new Runner({ replayAlways: replays === true });
   try {
+    if (typeof replays === "function") replays(runner);
     const main = runner.start(actor("main", { init, onMessage: run, methods: { run } }));
     main.send(null, { subject: handler });
     await runner.advance("1m");
@@ -82,6 +83,89 @@ survives("the identity of objects that a step takes from its variables", async (
   for (const it of [row, ...table.rows]) it.n *= 10;
   date.setTime(2);
 });
+
+class Holder {
+  readonly row = { n: 5 };
+  readonly #hidden = { n: 6 };
+
+  get hidden() {
+    return this.#hidden;
+  }
+
+  addTo(state: State) {
+    return inStep(() => state.rows.push(this.row));
+  }
+}
+
+survives("the identity of objects that a step takes from a class instance", async (state) => {
+  const holder = new Holder();
+  await inStep(() => state.rows.push(holder.row, holder.hidden));
+  await sleep("1s");
+  [holder.row.n, holder.hidden.n] = [50, 60];
+});
+
+survives("the identity of an object that a step takes from a promise", async (state) => {
+  const loading = step("load", () => ({ n: 5 }))();
+  await inStep(async () => state.rows.push(await loading));
+  await sleep("1s");
+  (await loading).n = 9;
+});
+
+/** A method keeps working until it is replayed. */
+function refuses(title: string, cause: RegExp, scenario: Scenario, replays: Parameters<typeof outcome>[2] = true): void {
+  test(`a replay fails the turn if ${title}`, async () => {
+    assert.match(String(await outcome(scenario, "run", false)), /^\{/);
+    assert.match(String(await outcome(scenario, "run", replays)), cause);
+  });
+}
+
+refuses("a step may have taken an object from `this`", /UsageError.*may belong to `this`/, async (state) => {
+  const holder = new Holder();
+  await holder.addTo(state);
+  holder.row.n = 9;
+});
+
+refuses("a step took an object from a promise that is still pending", /UsageError.*promise that is still pending/, async (state) => {
+  const { promise, resolve } = Promise.withResolvers<{ n: number }>();
+  await inStep(async () => {
+    resolve({ n: 5 });
+    state.rows.push(await promise);
+  });
+});
+
+refuses("a stash has dropped a step that added a variable of the fiber", /UsageError.*declared inside a fiber/, (state) =>
+  fiber("pages", 0, async (pages) => {
+    const row = { n: 5 };
+    for (let page = pages.state; page < PAGES; page++) {
+      await inStep(() => page === 0 && state.rows.push(row));
+      await pages.stash(page + 1);
+    }
+    row.n = 9;
+  }),
+);
+
+refuses("a step and other code replace the same object", /UsageError.*code that runs beside it/, async (state) => {
+  const changed = Promise.withResolvers<undefined>();
+  const slow = inStep(() => ((state.record = { by: "step" }), setTimeout(20).then(() => changed.promise)));
+  await sleep(10);
+  state.record = { by: "turn" };
+  changed.resolve(undefined);
+  await slow;
+});
+
+refuses(
+  "other code makes the same change as a finished step inside a repeated one",
+  /UsageError.*code that runs beside it/,
+  async (state) => {
+    const counted = Promise.withResolvers<undefined>();
+    const outer = inStep(() => inStep(() => state.count++, "inner").then(() => counted.promise), "outer");
+    await sleep(50);
+    state.count++;
+    counted.resolve(undefined);
+    await outer;
+  },
+  (runner) => runner.crashAt("outer", "during"),
+);
 
 survives("the changes of nested steps, parallel steps and the turn", async (state) => {
   const add = (page: number) => inStep(() => state.pages.push(page) && inStep(() => state.pages.push(-page), "inner"), `add-${page}`);
@@ -165,6 +249,50 @@ test("a replay fails the turn if a fiber would miscount", async () => {
   for (const scenario of [twice, beforeEachRead]) {
     assert.match(String(await outcome(scenario, "onMessage", false)), /count: 4/);
     assert.match(String(await outcome(scenario, "run", true)), /count: a replay runs the start of its fiber again/);
+  }
+});
+
+const login = step("login", () => null);
+const crashBeforeMarker = (runner: Runner) => runner.crashAt("prism.head", "before");
+const crashAfterMarker = (runner: Runner) => runner.crashAt("prism.head", "after");
+
+/** A loop that follows a step and other one-time code. */
+const loopAfter = (setup: () => Promise<unknown>, once: () => unknown, each: (page: number) => unknown) =>
+  fiber("pages", 0, async (pages) => {
+    await setup();
+    once();
+    for (let page = pages.state; page < PAGES; page++) {
+      each(await fetch(page));
+      await pages.stash(page + 1);
+    }
+  });
+
+const COUNTS_TWICE = /UsageError.*count: a replay runs the start of its fiber again/;
+const countAfter = (setup: () => Promise<unknown>) => (state: State) => loopAfter(setup, () => state.count++, Object);
+
+test("a replay keeps the changes of a loop that follows a step", async () => {
+  const scenario: Scenario = (state) => loopAfter(login, Object, (page) => state.pages.push(page));
+  assert.match(String(await outcome(scenario, "run", crashAfterMarker)), /pages: \[ 0, 1, 2 \]/);
+});
+
+refuses("a change follows a step before the loop", COUNTS_TWICE, countAfter(login), crashAfterMarker);
+refuses("a change follows a step before the loop, and a crash precedes the marker", COUNTS_TWICE, countAfter(login), crashBeforeMarker);
+refuses("a change follows a call of the loop's own step, and a crash precedes the marker", COUNTS_TWICE, countAfter(() => fetch(-1)), crashBeforeMarker);
+
+test("a plain loop survives a crash before its first marker", async () => {
+  for (const visit of [fetch, () => login()]) {
+    const scenario: Scenario = (state) => crawl((page) => visit(page).then(() => state.count++));
+    assert.match(String(await outcome(scenario, "run", crashBeforeMarker)), /count: 3/);
+  }
+});
+
+test("a replay without a marker finds the loop by an earlier iteration", async () => {
+  for (const setup of [login, () => Promise.resolve(null)]) {
+    let runner: Runner | undefined;
+    const scenario: Scenario = (state) =>
+      loopAfter(setup, Object, (page) => state.pages.push(page) === 2 && runner?.crashAt("fetch", "before"));
+    const expected = await outcome(scenario, "run", false);
+    assert.equal(await outcome(scenario, "run", (started) => (runner = started)), expected);
   }
 });
 

@@ -65,7 +65,7 @@ function inStep({ scope }: Run, name: string, tool: Tool, execute: Execute, poli
   const record = recorder(name, { ...policy, maxAttempts: toolAttempts(policy), onExhausted: policy.onExhausted ?? "raise" });
   // The ID comes from a recorded response. The input may have defaults that differ in a replay.
   return (input, options) =>
-    record(scope, { input: digest(options.toolCallId), preview: () => jsonOf(input) ?? "" }, async () => {
+    record(scope, { input: digest(options.toolCallId), preview: () => jsonOf(input) ?? "", code: tool.execute }, async () => {
       const { signal } = currentScope().attempt as Attempt;
       const abortSignal = options.abortSignal ? AbortSignal.any([options.abortSignal, signal]) : signal;
       const changedState = watchState(scope);

@@ -6,7 +6,7 @@ import { AsyncLocalStorage } from "node:async_hooks";
 
 import { ApiError, StepCancelled, StepFailed, UsageError, ValueError, causes } from "./errors.ts";
 import { type CallsUpdate, PendingCalls } from "./pending-calls.ts";
-import { type Json, digest } from "./values.ts";
+import { type Json, digest, jsonBytes } from "./values.ts";
 import type { StepOutcome } from "./wire.ts";
 
 // Stashes hold this key.
@@ -50,8 +50,6 @@ const storage = new AsyncLocalStorage<CallMemo>();
 export function callMemo(): CallMemo | undefined {
   return storage.getStore();
 }
-
-const bytesOf = (value: unknown) => Buffer.byteLength(JSON.stringify(value));
 
 export class CarriedCalls {
   #kept: KeptCall[];
@@ -160,16 +158,16 @@ export class CarriedCalls {
 function withinLimits(all: KeptCall[]): KeptCall[] {
   const calls = all.slice(-CALLS_MAX);
   for (const [index, call] of calls.entries()) {
-    if (bytesOf(calls) <= TOTAL_BYTES_MAX) return calls;
+    if (jsonBytes(calls) <= TOTAL_BYTES_MAX) return calls;
     const steps = Object.entries(call.steps).map(([key, step]) => [key, limited(step, SMALL_RESULT_BYTES)] as const);
     calls[index] = { ...call, steps: Object.fromEntries(steps) };
   }
-  while (bytesOf(calls) > TOTAL_BYTES_MAX) calls.shift();
+  while (jsonBytes(calls) > TOTAL_BYTES_MAX) calls.shift();
   return calls;
 }
 
 function limited(step: StepOutcome, bytesMax: number): StepOutcome {
-  return bytesOf(step) <= bytesMax ? step : { name: step.name, state: "FAILED", error: TOO_LARGE };
+  return jsonBytes(step) <= bytesMax ? step : { name: step.name, state: "FAILED", error: TOO_LARGE };
 }
 
 /** A step runs again after its own error. After an error of Prism, it gets one that goes to the model. */

@@ -1,5 +1,6 @@
 // Describes a JSON value by its changes, so that a stash sends only what is new.
 
+import { keepsOrder } from "./containers.ts";
 import type { Json } from "./values.ts";
 
 /** Replaces or deletes the value at `path`, or replaces the end of an array. */
@@ -15,7 +16,7 @@ export function changesBetween(path: string[], old: Json | undefined, now: Json)
     while (keep < old.length && keep < now.length && isSame(old[keep], now[keep])) keep++;
     return keep === old.length && keep === now.length ? [] : [{ path, keep, append: now.slice(keep) }];
   }
-  if (isObject(old) && isObject(now) && path.length < PATH_KEYS_MAX && keepsOrder(old, now)) {
+  if (isObject(old) && isObject(now) && path.length < PATH_KEYS_MAX && keepsOrder(Object.keys(old), Object.keys(now))) {
     const deleted = Object.keys(old).filter((key) => !Object.hasOwn(now, key));
     return [
       ...deleted.map((key): Change => ({ path: [...path, key], delete: true })),
@@ -31,13 +32,4 @@ function isObject(json: Json | undefined): json is Record<string, Json> {
 
 function isSame(old: Json | undefined, now: Json | undefined): boolean {
   return old === now || JSON.stringify(old) === JSON.stringify(now);
-}
-
-/** Changes add keys at the end, so they cannot express another order. JavaScript sorts small integer keys itself. */
-function keepsOrder(old: object, now: object): boolean {
-  const ordered = (object: object) => Object.keys(object).filter((key) => !/^(0|[1-9]\d{0,8})$/.test(key));
-  const keys = ordered(now);
-  return ordered(old)
-    .filter((key) => Object.hasOwn(now, key))
-    .every((key, at) => key === keys[at]);
 }

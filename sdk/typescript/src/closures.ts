@@ -5,7 +5,7 @@
 import { types } from "node:util";
 
 import { Attempt } from "./attempt.ts";
-import { type Path, itemsOf, kindOf } from "./containers.ts";
+import { type Path, containerKind, itemsOf } from "./containers.ts";
 import { freeVariables, hiddenProperties, sourceOf } from "./inspector.ts";
 import { Scope } from "./scope.ts";
 
@@ -55,7 +55,7 @@ function fieldsOf(object: object, { callsGetters }: { callsGetters: boolean }): 
   if (object instanceof Scope || object instanceof Attempt) return new Map();
   if (Array.isArray(object) || object instanceof Map || object instanceof Set) return new Map(itemsOf(object).entries());
   if (types.isPromise(object)) return hiddenProperties(object);
-  const isRecord = kindOf(object) !== undefined;
+  const isRecord = containerKind(object) !== undefined;
   const fields = new Map(!isRecord && mayHavePrivateFields(object) ? hiddenProperties(object) : []);
   for (const [key, { value }] of Object.entries<{ value?: unknown }>(Object.getOwnPropertyDescriptors(object))) {
     fields.set(key, isRecord && callsGetters ? Reflect.get(object, key) : value);

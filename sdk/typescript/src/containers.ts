@@ -6,7 +6,7 @@ const KINDS = new Map<unknown, string>([Object, Array, Map, Set, Date, Buffer, U
 KINDS.set(null, "Object");
 
 /** Returns nothing for a primitive, and for an object that cannot be stored. */
-export function kindOf(value: unknown): string | undefined {
+export function containerKind(value: unknown): string | undefined {
   return typeof value === "object" && value !== null ? KINDS.get(Object.getPrototypeOf(value)) : undefined;
 }
 
@@ -42,12 +42,12 @@ export function fill(object: object, items: unknown[]): void {
     for (const [key, item] of pairs(items)) object.set(key, item);
   } else {
     for (const key of Object.keys(object)) Reflect.deleteProperty(object, key);
-    for (const [key, item] of pairs(items)) define(object, key, item);
+    for (const [key, item] of pairs(items)) setProperty(object, key, item);
   }
 }
 
 /** An assignment to `__proto__` would change the prototype. */
-export function define(object: object, key: string, value: unknown): void {
+export function setProperty(object: object, key: string, value: unknown): void {
   Object.defineProperty(object, key, { value, enumerable: true, writable: true, configurable: true });
 }
 
@@ -64,7 +64,7 @@ function child(object: object, key: string | number): unknown {
 }
 
 export function valueAt(root: object, path: Path): unknown {
-  return path.reduce<unknown>((object, key) => (kindOf(object) ? child(object as object, key) : undefined), root);
+  return path.reduce<unknown>((object, key) => (containerKind(object) ? child(object as object, key) : undefined), root);
 }
 
 /** Returns a short digest of items and their contents, which `read` gives for each container. */
@@ -72,7 +72,7 @@ export function summary(items: unknown[], read = itemsOf): string {
   const enclosing = new Set<unknown>();
   const contents = (item: unknown): unknown => {
     if (Object(item) !== item) return [typeof item, String(item)];
-    const kind = kindOf(item);
+    const kind = containerKind(item);
     if (!kind || enclosing.has(item)) return [];
     enclosing.add(item);
     const inner = read(item as object);
@@ -88,6 +88,14 @@ export function commonStart(old: unknown[], now: unknown[]): number {
   let count = 0;
   while (count < old.length && count < now.length && Object.is(old[count], now[count])) count++;
   return count;
+}
+
+/** Returns whether assignments and deletions can turn a record's keys from `old` into `now`, in that order. */
+export function keepsOrder(old: string[], now: string[]): boolean {
+  const present = new Set(now);
+  // An assignment adds its key at the end, except that JavaScript sorts integer keys.
+  const assigned = Object.fromEntries([...old.filter((key) => present.has(key)), ...now].map((key) => [key, null]));
+  return commonStart(Object.keys(assigned), now) === now.length;
 }
 
 /** Compares the common containers without copying them. */

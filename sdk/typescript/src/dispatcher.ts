@@ -1,7 +1,7 @@
 // Makes an asynchronous program take the same decisions in every run.
 //
-// The program advances in turns: it gets one outcome, and runs until its microtasks are drained. Outcomes follow
-// their order in the journal, so the first run and each replay consist of the same turns.
+// The program advances in ticks: it gets one outcome, and runs until its microtasks are drained. Outcomes follow
+// their order in the journal, so the first run and each replay consist of the same ticks.
 
 import { hasOtherWork, hasTimers } from "./activity.ts";
 import { StepCancelled } from "./errors.ts";
@@ -32,7 +32,7 @@ export class Dispatcher {
   readonly #running = new Set<Waiter>();
   /** Waiters without a place in the journal. They resume in order, before any further outcome. */
   readonly #barriers = new Set<Waiter>();
-  #turnEnd: (() => void)[] = [];
+  #tickEnd: (() => void)[] = [];
   #whenWaiting: (() => void)[] = [];
   #goal: { reached: () => boolean; resolve: () => void } | undefined;
   #held: { waiter: Waiter; since: number } | undefined;
@@ -51,7 +51,7 @@ export class Dispatcher {
     return this.#immediate !== undefined || this.#timer !== undefined;
   }
 
-  /** Registers a call, which is sent after the current turn. */
+  /** Registers a call, which is sent after the current tick. */
   add(call: Call): Waiter {
     const waiter = new Waiter(call);
     this.waiters.add(waiter);
@@ -105,22 +105,22 @@ export class Dispatcher {
     return true;
   }
 
-  atTurnEnd(callback: () => void): void {
-    this.#turnEnd.push(callback);
+  atTickEnd(callback: () => void): void {
+    this.#tickEnd.push(callback);
     this.wake();
   }
 
-  endTurn(): void {
-    for (const callback of this.#turnEnd.splice(0)) callback();
+  endTick(): void {
+    for (const callback of this.#tickEnd.splice(0)) callback();
   }
 
-  /** Runs `callback` between turns, once the program has caught up with the journal and waits for a step. */
+  /** Runs `callback` between ticks, once the program has caught up with the journal and waits for a step. */
   whenWaiting(callback: () => void): void {
     this.#whenWaiting.push(callback);
     this.wake();
   }
 
-  /** Halts at the end of the first turn after which `reached` is true. */
+  /** Halts at the end of the first tick after which `reached` is true. */
   haltWhen(reached: () => boolean): Promise<void> {
     return new Promise((resolve) => {
       this.#goal = { reached, resolve };
@@ -128,7 +128,7 @@ export class Dispatcher {
     });
   }
 
-  /** Starts no more turns. Calls inside running steps are still served. */
+  /** Starts no more ticks. Calls inside running steps are still served. */
   halt(): void {
     this.#halted = true;
   }
@@ -137,12 +137,12 @@ export class Dispatcher {
     this.#immediate ??= setImmediate(() => this.#advance());
   }
 
-  /** Starts the program's next turn, if its cause is known. */
+  /** Starts the program's next tick, if its cause is known. */
   #advance(): void {
     clearTimeout(this.#timer);
     this.#immediate = this.#timer = undefined;
     if (this.#session.connection.stopped) return;
-    this.endTurn();
+    this.endTick();
     for (const waiter of this.#unsent) if (!waiter.ordered) void this.#send(waiter);
     if (this.#goal?.reached()) {
       this.halt();
@@ -165,7 +165,7 @@ export class Dispatcher {
     return waiter?.position !== undefined && waiter.position <= this.#session.history.last;
   }
 
-  /** Returns whether a barrier has taken this turn or must be waited for. */
+  /** Returns whether a barrier has taken this tick or must be waited for. */
   #serveBarrier(): boolean {
     for (const waiter of this.#barriers) {
       if (waiter.reply) {

@@ -2,7 +2,7 @@
 //
 // Unlike a `Change`, an edit keeps the identity of the objects that it moves, because the turn may still refer to them.
 
-import { type Path, define, fill, hasItems, itemsOf, kindOf, property, summary, valueAt } from "./containers.ts";
+import { type Path, containerKind, fill, hasItems, itemsOf, property, setProperty, summary, valueAt } from "./containers.ts";
 import { type Json, decode } from "./values.ts";
 
 /** An object in the variables of the step or fiber `of`. */
@@ -62,7 +62,7 @@ export function applyEdit(root: object, edit: Edit, options: ApplyOptions = {}):
   if (parts.length < edit.parts.length && JSON.stringify(parts).includes('{"again":')) return CONFLICT;
   const find = (path: Path): object => {
     const found = valueAt(root, path);
-    if (!kindOf(found)) throw new Error(CONFLICT);
+    if (!containerKind(found)) throw new Error(CONFLICT);
     return found as object;
   };
   const created: object[] = [];
@@ -71,7 +71,7 @@ export function applyEdit(root: object, edit: Edit, options: ApplyOptions = {}):
     if ("at" in item) return find(item.at);
     if ("again" in item) return created[item.again];
     const [copy, own] = [decode(item.create) as object, item.outside && outside?.(item.outside)];
-    const fits = kindOf(own) === kindOf(copy) && (own as Partial<Buffer>).byteLength === (copy as Partial<Buffer>).byteLength;
+    const fits = containerKind(own) === containerKind(copy) && (own as Partial<Buffer>).byteLength === (copy as Partial<Buffer>).byteLength;
     const object = fits ? (own as object) : copy;
     created.push(object);
     // The step may have changed the object too. A frozen one is always equal.
@@ -92,7 +92,7 @@ export function applyEdit(root: object, edit: Edit, options: ApplyOptions = {}):
     const writes = parts.map((part): (() => void) => {
       const target = find(part.at);
       if (!("key" in part)) return fill.bind(null, target, [...itemsOf(target).slice(0, part.keep), ...part.items.map(build)]);
-      return part.item ? define.bind(null, target, part.key, build(part.item)) : () => void Reflect.deleteProperty(target, part.key);
+      return part.item ? setProperty.bind(null, target, part.key, build(part.item)) : () => void Reflect.deleteProperty(target, part.key);
     });
     for (const write of writes) write();
     return undefined;

@@ -1,27 +1,27 @@
 // Saves a fiber's edits to the actor's state in its stash, because a replay skips the code before that.
 //
-// The code that precedes the first read of the fiber's `state` runs again in a replay. Its edits are therefore left out,
-// and the others are repeated at that read. Without such a read, they are repeated when the fiber begins.
-// `fiber-heads.ts` checks the one-time code that follows.
+// The preamble is the code that precedes the first read of the fiber's `state`. It runs again in a replay, so its edits are
+// left out, and the others are repeated at that read. Without such a read, they are repeated when the fiber begins.
+// `fiber-heads.ts` defines heads and their markers, which check the one-time code after the preamble.
 
 import { isDeepStrictEqual } from "node:util";
 
 import type { Change } from "./changes.ts";
 import type { Closure } from "./closures.ts";
-import { fill, itemsOf, kindOf, property } from "./containers.ts";
+import { containerKind, fill, itemsOf, property } from "./containers.ts";
 import { type Edit, type Part, applyEdit, propertiesOf, propertyOf, recordOf, withEdits } from "./edits.ts";
 import { type Head, isSameFunction, recordHead, recordedHead, summarizeCall, summarizeEdits } from "./fiber-heads.ts";
 import type { Scope } from "./scope.ts";
 import { type Locate, Shadow, outsideOf } from "./shadow.ts";
 import type { StashFields } from "./stashes.ts";
 import type { TurnEdits } from "./turn-edits.ts";
-import { type Json, VALUE_BYTES_MAX, decode, encode } from "./values.ts";
+import { type Json, VALUE_BYTES_MAX, decode, encode, jsonBytes } from "./values.ts";
 import type { Stash } from "./wire.ts";
 
 // The stashes of an agent share 24 MiB, and the actor's state may need 16.
 const BYTES_MAX = 4 << 20;
 const COMPACT_BYTES_MIN = 16 << 10;
-// A marker's name has one bit for each.
+// A marker's name has one bit for each property in `once`.
 const ONCE_MAX = 30;
 const STASH = "prism.stash";
 const AMBIGUOUS =
@@ -31,6 +31,7 @@ const FIBER_VARIABLE = "a step added an object that may be declared inside a fib
 
 /** The fields that a stash has beside its edits. */
 interface Header {
+  /** Whether a replay repeats the edits at the first read of the fiber's `state`, rather than at the fiber's start. */
   atRead: boolean;
   /** The properties that the fiber has changed, and those that only its first head has. */
   owned: string[];
@@ -61,23 +62,23 @@ function copyOf(value: unknown): unknown {
   }
 }
 
-const bytesOf = (value: unknown) => Buffer.byteLength(JSON.stringify(value));
-
 export class FiberEdits {
   readonly #turn: TurnEdits;
   scope: Scope;
   readonly #header: Header;
   readonly #closure: Closure;
+  /** The state at the last edit. */
   readonly #recent: Shadow;
   /** The state before the first edit, until other code changes it. Its difference replaces a list that has doubled. */
-  #first: Shadow | undefined;
+  #baseline: Shadow | undefined;
   #edits: Edit[] = [];
   #preamble: Edit[] = [];
   /** The number of edits at the start of the list that Prism has, if it has a list. */
   #stored: number | undefined;
   #bytes = 0;
   #compactedBytes = 0;
-  #unrestored: Edit[];
+  /** The edits of the stash that this process continues from, until it repeats them. */
+  readonly #unrestored: Edit[];
   #isInside = true;
   #awaitsFirstRead: boolean;
   #head: { edits: Edit[]; hasRead: boolean } | undefined = { edits: [], hasRead: false };
@@ -98,7 +99,7 @@ export class FiberEdits {
     this.#closure = closure;
     this.#unrestored = [...(record?.edits ?? [])];
     this.#stashes = record ? 2 : 0;
-    [this.#recent, this.#first] = [new Shadow(turn.state), new Shadow(turn.state)];
+    [this.#recent, this.#baseline] = [new Shadow(turn.state), new Shadow(turn.state)];
     this.#awaitsFirstRead = !record || atRead;
     if (stash && record) this.#resuming = { expected: recordedHead(scope, stash.number), restored: new Map(), isInSetup: false };
     if (!atRead) this.#restore();
@@ -126,7 +127,7 @@ export class FiberEdits {
   /** Returns whether the fiber has made a new edit. */
   #flush(): boolean {
     const edit = this.#recent.edit(this.#locate);
-    if (edit && !this.#isInside) this.#first = undefined;
+    if (edit && !this.#isInside) this.#baseline = undefined;
     if (!edit || !this.#isInside) return false;
     this.#add(edit);
     if (this.#head) this.#head.edits.push(edit);
@@ -140,12 +141,12 @@ export class FiberEdits {
 
   #add(edit: Edit): void {
     this.#edits.push(edit);
-    this.#bytes += bytesOf(edit);
+    this.#bytes += jsonBytes(edit);
   }
 
   #replace(edits: Edit[]): void {
     [this.#edits, this.#stored] = [edits, undefined];
-    this.#bytes = this.#compactedBytes = bytesOf(edits);
+    this.#bytes = this.#compactedBytes = jsonBytes(edits);
   }
 
   /** Notes that the program reads the fiber's `state`. */
@@ -158,7 +159,7 @@ export class FiberEdits {
     } else if (this.#preamble.length > 0 && this.#flush()) {
       // The loop changes the actor's state before it reads its own, so the first such edit was no preamble.
       this.#replace([...this.#preamble, ...this.#edits]);
-      [this.#preamble, this.#header.atRead, this.#first] = [[], false, undefined];
+      [this.#preamble, this.#header.atRead, this.#baseline] = [[], false, undefined];
     }
   }
 
@@ -166,7 +167,7 @@ export class FiberEdits {
     this.#flush();
     [this.#awaitsFirstRead, this.#header.atRead, this.#preamble] = [false, true, this.#edits];
     this.#replace([]);
-    if (this.#preamble.length > 0) this.#first = new Shadow(this.#turn.state);
+    if (this.#preamble.length > 0) this.#baseline = new Shadow(this.#turn.state);
     this.#restore();
   }
 
@@ -264,7 +265,7 @@ export class FiberEdits {
     const owned = [...new Set([...this.#header.owned, ...propertiesOf([...this.#preamble, ...this.#edits.slice(this.#stored)])])];
     const needsMarker = this.#stashes === 0 && this.#preamble.length > 0;
     const header = { ...Object.assign(this.#header, { owned, needsMarker }) };
-    this.#compact(Math.min(BYTES_MAX, VALUE_BYTES_MAX - bytesOf([state, header]) - 1000));
+    this.#compact(Math.min(BYTES_MAX, VALUE_BYTES_MAX - jsonBytes([state, header]) - 1000));
     const [edits, keep] = [[...this.#edits], this.#stored];
     for (const edit of edits.slice(keep)) this.#turn.checkRecordable(edit);
     const commit = () => {
@@ -279,12 +280,12 @@ export class FiberEdits {
   }
 
   #compact(bytesMax: number): void {
-    if (this.#first && this.#bytes > Math.min(bytesMax, Math.max(COMPACT_BYTES_MIN, 2 * this.#compactedBytes))) {
-      const edit = this.#first.edit(this.#locate, { keep: true });
+    if (this.#baseline && this.#bytes > Math.min(bytesMax, Math.max(COMPACT_BYTES_MIN, 2 * this.#compactedBytes))) {
+      const edit = this.#baseline.edit(this.#locate, { keep: true });
       this.#replace(edit ? [edit] : []);
     }
     if (this.#edits.length > 0 && this.#bytes > bytesMax) {
-      this.#first = undefined;
+      this.#baseline = undefined;
       this.#replace([{ lost: "the changes in a fiber exceed 4 MiB; keep them in the fiber's state" }]);
     }
   }
@@ -311,7 +312,7 @@ export class FiberEdits {
   #lose(cause: string | undefined): void {
     if (!cause) return;
     this.#turn.refuse(cause);
-    this.#first = undefined;
+    this.#baseline = undefined;
     this.#add({ lost: cause });
   }
 
@@ -320,7 +321,7 @@ export class FiberEdits {
    * Released programs had no other way to keep them.
    */
   #withhold(state: unknown): void {
-    const arrays = [state, ...(kindOf(state) === "Object" ? itemsOf(state as object) : [])].filter((value) => Array.isArray(value));
+    const arrays = [state, ...(containerKind(state) === "Object" ? itemsOf(state as object) : [])].filter((value) => Array.isArray(value));
     for (const [key, count] of this.#added) {
       const items = this.#arrayAt(key);
       if (!items || count <= 0 || !arrays.some((array) => isDeepStrictEqual(array.slice(-count), items.slice(-count)))) continue;

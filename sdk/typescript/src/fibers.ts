@@ -5,7 +5,7 @@ import type { Duration } from "./duration.ts";
 import { StepTimeout, UsageError, ignore } from "./errors.ts";
 import type { FiberEdits, FiberStash } from "./fiber-edits.ts";
 import { type Pending, pending } from "./pending.ts";
-import { nextTurn, perform } from "./perform.ts";
+import { nextTick, perform } from "./perform.ts";
 import { type Scope, currentScope } from "./scope.ts";
 import { commitStash } from "./stashes.ts";
 import { decode, encode } from "./values.ts";
@@ -106,8 +106,8 @@ export function timeout<Result>(limit: Duration, body: () => Result): Pending<Aw
 async function cleanedUp(scope: Scope): Promise<void> {
   const [{ cleanups, dispatcher }, prefix] = [scope.session, `${scope.path}/`];
   for (;;) {
-    // By the next turn, the cancellation has reached the next block or another step that it refuses.
-    await nextTurn(scope);
+    // By the next tick, the cancellation has reached the next block or another step that it refuses.
+    await nextTick(scope);
     const blocks = [...cleanups].filter(({ path }) => path.startsWith(prefix));
     const refused = [...dispatcher.waiters].some(({ name, call }) => name.startsWith(prefix) && call.scope.isCancelled());
     if (blocks.length === 0 && !refused) return;

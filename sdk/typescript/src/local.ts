@@ -10,7 +10,7 @@ import { ApiError, Cancelled, PermanentError, StepFailed, StepTimeout, UsageErro
 import { describe, ignore, kindOf } from "./errors.ts";
 import type { Scope, StepIdentity } from "./scope.ts";
 import type { TurnEdits } from "./turn-edits.ts";
-import { type Json, VALUE_BYTES_MAX } from "./values.ts";
+import { type Json, VALUE_BYTES_MAX, jsonBytes } from "./values.ts";
 import type { Call, Waiter } from "./waiter.ts";
 import type { StepView, Usage } from "./wire.ts";
 
@@ -123,7 +123,7 @@ export class LocalStep implements Call {
       attempt.signal.throwIfAborted();
       const call = () => this.#inContext(() => inner.enter(() => this.#callBody(waiter)));
       const result = await (this.#work.edits?.watch(this.name, call) ?? call());
-      const bytes = Buffer.byteLength(JSON.stringify(result));
+      const bytes = jsonBytes(result);
       if (bytes > VALUE_BYTES_MAX) throw new ValueError("result", `has ${bytes} bytes; keep data above 16 MiB in a file`);
       return { result };
     } catch (error) {

@@ -59,8 +59,8 @@ export function receiveWith<Body>(options: WaitOptions & { subject?: string }, f
     }
   };
   demand.passive = true;
-  // A loop that races the same promise again in this turn keeps its step.
-  demand.onChange = () => dispatcher.atTurnEnd(adjust);
+  // A loop that races the same promise again in this tick keeps its step.
+  demand.onChange = () => dispatcher.atTickEnd(adjust);
   demand.onChange();
   return pending(promise, () => dispatcher.cancel(waiter));
 }

@@ -61,12 +61,12 @@ export function perform<T>(call: Call, decode: (result: Json) => T): Pending<T> 
   return pending(outcomeOf(waiter, decode), () => call.scope.session.dispatcher.cancel(waiter));
 }
 
-/** Runs `work` between two turns. */
+/** Runs `work` between two ticks. */
 export async function barrier(scope: Scope, work: () => Promise<unknown>): Promise<void> {
   await begin({ kind: "barrier", scope, run: () => work().then(() => undefined) }).settled.promise;
 }
 
 /** Waits until the program has reacted to the last outcome. */
-export function nextTurn(scope: Scope): Promise<void> {
+export function nextTick(scope: Scope): Promise<void> {
   return barrier(scope, () => Promise.resolve());
 }

@@ -76,7 +76,7 @@ async function endCancelled(session: Session): Promise<void> {
   const { connection, dispatcher } = session;
   const paused = () => [...dispatcher.waiters].filter((waiter) => waiter.paused);
   // Prism cannot cancel a paused receive, which has no open step. Those of cleanup blocks outlast a cancellation.
-  await new Promise<void>((resolve) => dispatcher.atTurnEnd(resolve));
+  await new Promise<void>((resolve) => dispatcher.atTickEnd(resolve));
   for (const waiter of paused()) if (!waiter.call.scope.cleanup) dispatcher.cancel(waiter, new Cancelled("the agent was cancelled"));
   await dispatcher.haltWhen(() => session.cleanups.size === 0 && dispatcher.waiters.size === paused().length);
   await connection.send("complete", {});

@@ -1,4 +1,4 @@
-// Answers read-only calls between the program's turns.
+// Answers read-only calls between the program's ticks.
 
 import { ApiError, UsageError, describe, ignore } from "./errors.ts";
 import { Scope, currentScope } from "./scope.ts";

@@ -1,6 +1,6 @@
 // Describes the changes to an actor's state as edits.
 
-import { type Path, commonStart, hasItems, itemsOf, kindOf, pairs, summary } from "./containers.ts";
+import { type Path, commonStart, containerKind, hasItems, itemsOf, keepsOrder, pairs, summary } from "./containers.ts";
 import type { Edit, Item, Outside, Part } from "./edits.ts";
 import { encode } from "./values.ts";
 
@@ -29,7 +29,7 @@ export class Shadow {
   #add(values: unknown[]): void {
     for (const pending = [...values]; pending.length > 0; ) {
       const value = pending.pop();
-      if (!kindOf(value) || this.#items.has(value as object)) continue;
+      if (!containerKind(value) || this.#items.has(value as object)) continue;
       const items = itemsOf(value as object);
       this.#items.set(value as object, items);
       for (const item of items) if (typeof item === "object") pending.push(item);
@@ -68,7 +68,7 @@ export class Shadow {
   #parts(changed: Map<object, unknown[]>, locate: Locate): Part[] {
     const [pathOf, created] = [this.#paths(), new Map<unknown, number>()];
     const describe = (value: unknown): Item => {
-      const [kind, at, again] = [kindOf(value), pathOf(value), created.get(value)];
+      const [kind, at, again] = [containerKind(value), pathOf(value), created.get(value)];
       if (!kind) return { value: encode(value, "a value") };
       if (at) return { at };
       if (again !== undefined) return { again };
@@ -81,8 +81,8 @@ export class Shadow {
     return [...changed].flatMap(([object, now]): Part[] => {
       const [at, old] = [pathOf(object), this.#items.get(object) ?? []];
       if (!at) return [];
-      if (kindOf(object) === "Object" && keepsOrder(old, now)) {
-        const [before, after] = [new Map(pairs(old)), new Map(pairs(now))];
+      const [before, after] = containerKind(object) === "Object" ? [new Map(pairs(old)), new Map(pairs(now))] : [];
+      if (before && after && keepsOrder([...before.keys()], [...after.keys()])) {
         const keys = [...new Set([...after.keys(), ...before.keys()])].filter((key) => !Object.is(before.get(key), after.get(key)));
         const item = (key: string) => (after.has(key) ? { item: describe(after.get(key)) } : {});
         return keys.map((key) => ({ at, key, old: oldSummary([before.get(key)]), now: summary([after.get(key)]), ...item(key) }));
@@ -96,9 +96,9 @@ export class Shadow {
   #paths(): (value: unknown) => Path | undefined {
     const parents = new Map<unknown, [object, string | number] | undefined>([[this.#root, undefined]]);
     for (const object of parents.keys() as Iterable<object>) {
-      const [items, isRecord] = [this.#items.get(object) ?? [], kindOf(object) === "Object"];
+      const [items, isRecord] = [this.#items.get(object) ?? [], containerKind(object) === "Object"];
       for (const [at, item] of items.entries()) {
-        if (kindOf(item) && !parents.has(item)) parents.set(item, [object, isRecord ? (items[at - 1] as string) : at]);
+        if (containerKind(item) && !parents.has(item)) parents.set(item, [object, isRecord ? (items[at - 1] as string) : at]);
       }
     }
     // Objects that have left the state would slow down every later comparison.
@@ -109,14 +109,6 @@ export class Shadow {
       return parents.has(value) ? path : undefined;
     };
   }
-}
-
-/** Assignments add keys at the end, so they cannot express another order. */
-function keepsOrder(old: unknown[], now: unknown[]): boolean {
-  const keys = pairs(now).map(([key]) => key);
-  const present = new Set(keys);
-  const assigned = Object.fromEntries([...pairs(old).filter(([key]) => present.has(key)), ...pairs(now)]);
-  return commonStart(Object.keys(assigned), keys) === keys.length;
 }
 
 /** Returns an object from the program's variables, unless this process has it in the state already. */

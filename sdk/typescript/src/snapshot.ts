@@ -4,6 +4,7 @@
 // than encoding, and also finds an edit deep inside an old item. A proxy would be faster still, but `structuredClone`
 // refuses proxies, and libraries clone the messages that they get.
 
+import { itemsOf } from "./containers.ts";
 import { type Json, decode, encode, isPlainRecord } from "./values.ts";
 
 /** An object with the keys and items that it had. An item is a primitive or another mirror. */
@@ -12,7 +13,7 @@ class Mirror {
   readonly keys: string[] | undefined;
   readonly items: unknown[];
 
-  constructor(object: object, items = itemsOf(object).map(reflect)) {
+  constructor(object: object, items = valuesOf(object).map(reflect)) {
     this.object = object;
     this.keys = Object.getPrototypeOf(object) === Object.prototype ? Object.keys(object) : undefined;
     this.items = items;
@@ -30,11 +31,9 @@ function reflect(value: unknown): unknown {
   return typeof value === "object" && value !== null ? new Mirror(value) : value;
 }
 
-function itemsOf(object: object): unknown[] {
-  if (object instanceof Map) return [...object.keys(), ...object.values()];
-  if (object instanceof Set) return [...object];
-  if (object instanceof Date) return [object.getTime()];
-  return object instanceof Uint8Array ? [Buffer.from(object).toString("latin1")] : Object.values(object);
+/** Leaves out the keys of a record, which its mirror holds separately. */
+function valuesOf(object: object): unknown[] {
+  return Array.isArray(object) || Object.getPrototypeOf(object) === Object.prototype ? Object.values(object) : itemsOf(object);
 }
 
 function matches(value: unknown, mirror: unknown): boolean {
@@ -47,7 +46,7 @@ function matches(value: unknown, mirror: unknown): boolean {
     for (const key in record) if (key !== keys[at] || !matches(record[key], items[at++])) return false;
     return at === keys.length;
   }
-  const now = itemsOf(value);
+  const now = valuesOf(value);
   if (now.length !== items.length || (Array.isArray(value) && value.length !== items.length)) return false;
   while (at < now.length && matches(now[at], items[at])) at++;
   return at === now.length;

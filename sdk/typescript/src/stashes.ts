@@ -2,7 +2,7 @@
 
 import type { Change } from "./changes.ts";
 import { StepCancelled, UsageError, ignore } from "./errors.ts";
-import { barrier, nextTurn } from "./perform.ts";
+import { barrier, nextTick } from "./perform.ts";
 import { type Scope, currentScope } from "./scope.ts";
 import type { Json } from "./values.ts";
 import type { Waiter } from "./waiter.ts";
@@ -18,7 +18,7 @@ export interface StashFields {
 
 /** A replay starts after the code that began these steps, so nothing would read their outcomes. */
 function unread({ session: { dispatcher }, prefix, attempt }: Scope): Waiter[] {
-  dispatcher.endTurn();
+  dispatcher.endTick();
   return [...dispatcher.waiters].filter(({ name, call }) => name && name.startsWith(prefix) && call.scope.attempt === attempt);
 }
 
@@ -34,7 +34,7 @@ export async function commitStash(scope: Scope, fields: () => StashFields): Prom
   if (caller.attempt !== scope.attempt) throw new UsageError(`a step cannot stash its fiber ${path}; stash after the step`);
   for (let active; (active = openWork(scope)); ) {
     await active.settled.promise.catch(ignore);
-    await nextTurn(caller);
+    await nextTick(caller);
   }
   if (scope.stashing) throw new UsageError(`fiber ${path} is still stashing; await the stash before the next`);
   const body = { fiber: path, number: scope.stash + 1, ...fields() };

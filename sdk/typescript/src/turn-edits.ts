@@ -7,18 +7,19 @@ import { randomUUID } from "node:crypto";
 import { isDeepStrictEqual } from "node:util";
 
 import { Closure } from "./closures.ts";
-import { kindOf } from "./containers.ts";
+import { containerKind } from "./containers.ts";
 import { type Edit, type Outside, applyEdit, recordOf, withEdits } from "./edits.ts";
 import { UsageError } from "./errors.ts";
 import { FiberEdits } from "./fiber-edits.ts";
 import { ancestors } from "./history.ts";
 import type { Scope } from "./scope.ts";
 import { type Locate, Shadow, outsideOf } from "./shadow.ts";
-import { type Json, VALUE_BYTES_MAX } from "./values.ts";
+import { type Json, VALUE_BYTES_MAX, jsonBytes } from "./values.ts";
 import type { Stash, StepView } from "./wire.ts";
 
 // Journals hold this name. It marks a step that changed the state, but has no result to carry the edits.
 const UNRECORDED = "prism.state";
+// Room for the fields that `withEdits` adds to a result.
 const WRAPPER_BYTES = 200;
 
 /** The stash number of each fiber around some code, by path. */
@@ -39,7 +40,9 @@ export class TurnEdits {
   readonly borrowed = new WeakSet<object>();
   /** Whether a change that a replay would lose fails the first run too. Released methods are free to make one. */
   readonly #isStrict: boolean;
+  /** The edits that each new result carries, by ID. */
   readonly #unconfirmed = new Map<string, StepEdit>();
+  /** The IDs of the edits that this process has made or repeated. */
   readonly #seen = new Set<string>();
   /** The steps that have a mark, until they return a result. */
   readonly #marked = new Set<string>();
@@ -51,6 +54,7 @@ export class TurnEdits {
   #step = "";
   #stepFibers: Stashes = {};
   #shadow: Shadow | undefined;
+  /** The number of step functions in progress. */
   #running = 0;
   /** The function of each step that the program waits for. */
   readonly #functions = new Map<string, unknown>();
@@ -88,6 +92,7 @@ export class TurnEdits {
     return stashes;
   }
 
+  /** Attributes the changes since the last switch to the code that was running. */
   #switchTo(isInStep: boolean): void {
     if (!this.#shadow) this.#shadow = new Shadow(this.state);
     else if (!this.#isInStep) this.#shadow.skip();
@@ -146,7 +151,7 @@ export class TurnEdits {
       this.#running--;
     }
     if (this.#unconfirmed.size === 0) return result;
-    if (Buffer.byteLength(JSON.stringify([result, ...this.#unconfirmed])) > VALUE_BYTES_MAX - WRAPPER_BYTES) {
+    if (jsonBytes([result, ...this.#unconfirmed]) > VALUE_BYTES_MAX - WRAPPER_BYTES) {
       this.#unconfirmed.clear();
       this.#note({ lost: "a step's changes and result exceed 16 MiB" });
     }
@@ -195,7 +200,7 @@ export class TurnEdits {
     const closures = new Map<string, Closure>();
     const find = ({ of, path }: Outside) => {
       const found = this.#closureOf(of, closures)?.at(path);
-      if (kindOf(found)) this.borrowed.add(found as object);
+      if (containerKind(found)) this.borrowed.add(found as object);
       return found;
     };
     this.refuse(applyEdit(this.state, edit, { mayBePresent: this.#called.has(step), outside: outsideOf(this.state, find) }));
@@ -206,7 +211,10 @@ export class TurnEdits {
   /** Watches a fiber that may stash. The retry of an enclosing step continues with the same edits. */
   openFiber(scope: Scope, stash: Stash | undefined, body: unknown): FiberEdits {
     const known = this.fibers.get(scope.path);
-    if (known) return Object.assign(known, { scope });
+    if (known) {
+      known.scope = scope;
+      return known;
+    }
     for (const outer of this.fibers.values()) outer.noteCall(scope, scope.path);
     const fiber = new FiberEdits(this, scope, stash, new Closure(body));
     this.fibers.set(scope.path, fiber);

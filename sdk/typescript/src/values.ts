@@ -20,6 +20,11 @@ export function encode(value: unknown, path: string, depth = 0): Json {
   return new Encoder(true).value(value, path, depth);
 }
 
+/** Returns the size of a value as JSON text. */
+export function jsonBytes(json: unknown): number {
+  return Buffer.byteLength(JSON.stringify(json));
+}
+
 /** Whether `encode` turns a value into an object with the same keys. */
 export function isPlainRecord(value: unknown): value is object {
   if (typeof value !== "object" || value === null || Object.getPrototypeOf(value) !== Object.prototype) return false;

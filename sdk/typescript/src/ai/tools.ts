@@ -72,7 +72,7 @@ function inStep({ scope }: Run, name: string, tool: Tool, execute: Execute, poli
       const output = await last(execute(input, { ...options, abortSignal }));
       if (changedState()) {
         const advice = "return the change instead, or use withPolicy(tool, false)";
-        throw new UsageError(`the actor's state changed during the tool ${name}, which a replay would not repeat; ${advice}`);
+        throw new UsageError(`the actor's state changed during the tool ${name}, whose result a later turn may reuse; ${advice}`);
       }
       return tool.toModelOutput ? output : storable(output);
     });

@@ -2,7 +2,7 @@
 
 import type { Change } from "../changes.ts";
 import type { StashFields } from "../stashes.ts";
-import { type Json, VALUE_BYTES_MAX } from "../values.ts";
+import { type Json, VALUE_BYTES_MAX, jsonBytes } from "../values.ts";
 import type { TurnOutcome } from "../wire.ts";
 import { withdraw } from "./journal.ts";
 import { type AgentRecord, Refusal, hasOutcome, lastLabel } from "./records.ts";
@@ -16,7 +16,7 @@ export interface StashRequest extends StashFields {
 export function stash(world: World, agent: AgentRecord, { fiber, number, state = null, changes, turn, keep }: StashRequest): void {
   const [prefix, kept] = [fiber && `${fiber}/`, new Set(keep)];
   const next = changes?.reduce(changed, agent.stashes.get(fiber)?.state ?? {}) ?? state;
-  if (Buffer.byteLength(JSON.stringify(next)) > VALUE_BYTES_MAX) throw new Refusal("too_large", "a state can have at most 16 MiB");
+  if (jsonBytes(next) > VALUE_BYTES_MAX) throw new Refusal("too_large", "a state can have at most 16 MiB");
   if (turn) endTurn(world, agent, prefix, number, turn);
   for (const step of agent.steps.values()) {
     if (!step.name.startsWith(prefix) || step.name === prefix) continue;

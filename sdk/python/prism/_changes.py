@@ -7,6 +7,7 @@ import os
 import sys
 from collections import deque
 from collections.abc import Iterator, Set
+from contextlib import suppress
 from enum import Enum
 from operator import is_
 from types import SimpleNamespace
@@ -190,6 +191,13 @@ def lookup(target: Any, path: Path) -> Any:
         else:
             raise LookupError(f"there is no entry {key!r}")
     return target
+
+
+def find(target: Any, path: Path) -> Any:
+    """Like `lookup`, but also return `ABSENT` if one of the entry's parents is missing."""
+    with suppress(LookupError, TypeError, AttributeError):
+        return lookup(target, path)
+    return ABSENT
 
 
 def assign(target: Any, path: Path, value: Any = ABSENT, *, exact: bool = False) -> None:

@@ -16,9 +16,9 @@ from itertools import chain, compress, islice, repeat
 from operator import is_, itemgetter
 from typing import Any, Literal, Union
 
+from ._changes import SCALARS
 from ._hints import ADAPTED, TAG, bound_hints, members, split
 
-_SCALARS = frozenset((type(None), bool, int, float, str))
 _CO_VARKEYWORDS = 0x08
 # Converts a column that the rules below do not cover.
 _Fallback = Callable[[Any, list[Any]], list[Any]]
@@ -97,14 +97,14 @@ def _convert(hint: Any, values: list[Any], fallback: _Fallback) -> list[Any]:
     (kind, args), types = split(hint), set(map(type, values))
     # In a union, the codec prefers the member that is exactly the value's type.
     allowed = (
-        _SCALARS if kind is Any else {it for it in _SCALARS if it is kind or (kind is Union and it in args)}
+        SCALARS if kind is Any else {it for it in SCALARS if it is kind or (kind is Union and it in args)}
     )
     if types <= allowed or (kind is Literal and types == {str} and set(values).issubset(args)):
         is_finite = float not in types or all(math.isfinite(it) for it in values if type(it) is float)
         return values if is_finite or fallback is not _refuse else fallback(hint, values)
     if len(types) > 1 and kind in (Any, Union):
         return _convert_by_type(hint, values, fallback)
-    if fallback is _refuse and not types & _SCALARS and len(set(map(id, values))) < len(values):
+    if fallback is _refuse and not types & SCALARS and len(set(map(id, values))) < len(values):
         raise _Irregular  # In a cycle, each column would be larger than the last.
     if kind is Union and len(args) == 2 and type(None) in args and not _has_tags(values):
         return _convert(args[args[0] is type(None)], values, fallback)

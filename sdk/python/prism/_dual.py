@@ -7,6 +7,7 @@ without an event loop and without importing asyncio.
 from __future__ import annotations
 
 import functools
+import sys
 import time
 from collections.abc import Callable, Coroutine
 from contextvars import ContextVar, copy_context
@@ -120,3 +121,8 @@ class Method(Generic[P, T]):
 
     def __get__(self, instance: object, owner: object = None) -> Operation[P, T]:
         return Operation(self._function.__get__(instance, owner))
+
+
+def is_task_cancellation(error: BaseException) -> bool:
+    """Recognize `asyncio.CancelledError` without importing asyncio."""
+    return isinstance(error, getattr(sys.modules.get("asyncio"), "CancelledError", ()))

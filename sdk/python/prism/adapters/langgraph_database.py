@@ -54,7 +54,7 @@ class Database:
         self.direct_run = GraphRun(session, self)
         # The cancelled execution that may still write to each thread.
         self.stopping: dict[str, asyncio.Task[Any]] = {}
-        # What each interrupted task had recorded, from the checkpoints that were loaded.
+        # The recorded steps of each interrupted task, from the checkpoints that were loaded.
         self.interrupted: dict[str, Json] = {}
 
     @contextmanager

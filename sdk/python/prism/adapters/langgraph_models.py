@@ -20,7 +20,7 @@ from .langgraph_carried import note_requests
 from .langgraph_clients import without_client_retries
 from .langgraph_denials import correct_denials
 from .langgraph_scopes import invoked_scope
-from .langgraph_steps import AddedStep, Result, as_callers, enclosing_kind, fingerprint
+from .langgraph_steps import AddedStep, CallResult, blocking_or_async, enclosing_kind, fingerprint
 from .langgraph_tasks import TaskScope
 from .langgraph_tools import own_policy
 from .langgraph_usage import charge
@@ -66,20 +66,20 @@ class ModelRequest:
         scope = self._scope
         return not scope.attempt or bool(enclosing_kind(scope) and own_policy(self._model) is not False)
 
-    async def run(self, function: Callable[[], Any]) -> Result:
+    async def run(self, function: Callable[[], Any]) -> CallResult:
         """Call a function that returns a `ChatResult`, unless the journal has its result."""
         model, attempt = self._model, functools.partial(self._attempt, function)
         if not self._is_step():
-            return Result(await attempt(), {}, False)
+            return CallResult(await attempt(), {}, False)
         parts = [(it.type, it.content, getattr(it, "tool_calls", None)) for it in self._messages]
         name = getattr(model, "model_name", None) or getattr(model, "model", None)
         # Instructions often contain the time. They stay out of the name, so that a restart finds the step.
         identity = fingerprint([type(model).__name__, name, [it for it in parts if it[0] != "system"]])
         rest = fingerprint([self._options, [it for it in parts if it[0] == "system"]])
-        result = await self._step(identity, rest).run(as_callers(attempt))
+        result = await self._step(identity, rest).run(blocking_or_async(attempt))
         if result.notes and result.notes["request"] != rest:
             # The result may belong to a parallel request with other instructions.
-            result = await self._step(identity + rest, rest).run(as_callers(attempt))
+            result = await self._step(identity + rest, rest).run(blocking_or_async(attempt))
         note_requests(self._scope, chat_result(result))
         return result
 
@@ -125,7 +125,7 @@ class _Generations(list[Any]):
         self.result = result
 
 
-def chat_result(result: Result) -> ChatResult:
+def chat_result(result: CallResult) -> ChatResult:
     """Return the outcome of `ModelRequest.run` as LangChain expects it."""
     if result.notes is None:
         return ChatResult(generations=[ChatGeneration(message=AIMessage(str(result.value)))])

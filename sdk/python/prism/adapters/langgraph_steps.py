@@ -29,7 +29,7 @@ _OUTCOME = "langgraph"
 _INTERRUPTED = {_OUTCOME: "interrupted"}
 
 
-class Result(NamedTuple):
+class CallResult(NamedTuple):
     """A call's value. `notes` is `None` if an operator supplied it."""
 
     value: Any
@@ -54,7 +54,7 @@ def fingerprint(value: object) -> str:
     return digest(json.dumps(value, default=describe, skipkeys=True))
 
 
-def as_callers(function: Callable[[], Async[Any]]) -> Callable[[], Any]:
+def blocking_or_async(function: Callable[[], Async[Any]]) -> Callable[[], Any]:
     """Return a coroutine function in the form that `call_user` accepts from the calling code."""
     return (lambda: block(function())) if BLOCKING.get() else function
 
@@ -67,7 +67,7 @@ class AddedStep:
         # Identical calls are interchangeable, so their order does not matter.
         self._first = scope.request(label, identity, ordered=True)
         self.name: str = self._first["name"]
-        # What the call adds to the record of its result.
+        # The fields that the call adds to the record of its result.
         self.notes: Json = {}
         # Whether the provider calls tools with effects, so that a failed request counts as a failed tool.
         self.has_hosted_tools = False
@@ -81,7 +81,7 @@ class AddedStep:
         """Return whether a crash in this call parks the agent, and `scope` is directly inside it."""
         return self._options.get("on_crash") != "retry" and scope.memo is self._scope.memo
 
-    async def run(self, function: Callable[[], Any]) -> Result:
+    async def run(self, function: Callable[[], Any]) -> CallResult:
         """Return the function's result or raise its exception, the recorded one if there is any."""
         scope, request, number = self._scope, self._first, 0
         while True:
@@ -94,7 +94,7 @@ class AddedStep:
             number += 1
             request = scope.request(self._label, [scope.memo.relative(self.name), number], ordered=True)
 
-    async def _step(self, request: Json, function: Callable[[], Any]) -> Result | None:
+    async def _step(self, request: Json, function: Callable[[], Any]) -> CallResult | None:
         scope, name, serde = self._scope, request["name"], self._scope.graph_run.serde
         live: list[Any] = []
         raised: list[Exception] = []
@@ -117,14 +117,14 @@ class AddedStep:
             return {_OUTCOME: "returned", **dump_result(serde, live[0]), "notes": self.notes}
 
         try:
-            record = await run_step(scope, request, as_callers(attempt), self.retries, code=self.code)
+            record = await run_step(scope, request, blocking_or_async(attempt), self.retries, code=self.code)
         except StepCancelled:
             raise
         except StepFailed as failed:
             error = self._error_of(failed, raised)
         else:
             if not raised:
-                return Result(live[0], self.notes, False) if live else self._replay(record, name)
+                return CallResult(live[0], self.notes, False) if live else self._replay(record, name)
             error = raised[0]
         raise error
 
@@ -156,12 +156,12 @@ class AddedStep:
             vars(error)["prism_attempted"] = True
         return error
 
-    def _replay(self, record: Any, step: str) -> Result | None:
+    def _replay(self, record: Any, step: str) -> CallResult | None:
         if not (isinstance(record, dict) and _OUTCOME in record):
-            return Result(record, None, True)
+            return CallResult(record, None, True)
         if record == _INTERRUPTED:
             return None
         value = load_result(self._scope.graph_run.serde, record, step)
         if record[_OUTCOME] == "parent":
             raise ParentCommand(value)
-        return Result(value, record["notes"], True)
+        return CallResult(value, record["notes"], True)

@@ -89,7 +89,7 @@ class TaskScope(Scope):
         self.skippable, self.memo = True, memo
         self.graph_run, self.node_attempt, self.retries = run, node_attempt, run.retries
         # The tool calls of a resumed task, which wait for each other.
-        self.queue: list[Future[None]] = []
+        self.queued_calls: list[Future[None]] = []
 
     def child(self, path: str) -> Scope:
         return TaskScope(super().child(path), self.graph_run, self.memo)

@@ -116,9 +116,9 @@ async def _in_order(scope: TaskScope, scratchpad: Any) -> AsyncIterator[None]:
         yield
         return
     done: Future[None] = Future()
-    scope.queue.append(done)
+    scope.queued_calls.append(done)
     try:
-        for earlier in scope.queue[: scope.queue.index(done)]:
+        for earlier in scope.queued_calls[: scope.queued_calls.index(done)]:
             earlier.result() if BLOCKING.get() else await asyncio.shield(asyncio.wrap_future(earlier))
         yield
     finally:

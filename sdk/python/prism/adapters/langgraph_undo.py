@@ -55,14 +55,14 @@ class UndoLog:
 
         Only an invocation that every replay of the turn repeats is sure to see the turn's end.
         """
-        if self.turn and not self._mark(name):
+        if self.turn and not self._start_of(name):
             self._add(Key(thread, "", name), None, is_replayed)
 
     def undo_invocation(self, thread: str, name: str) -> None:
         """Undo the writes to a thread since an invocation began, if it began in this turn."""
-        if mark := self._mark(name):
+        if start := self._start_of(name):
             self.calls.undo("invocation = ?", name)
-            self._undo("thread = ? AND number > ?", thread, mark[0])
+            self._undo("thread = ? AND number > ?", thread, start[0])
 
     def delete_thread(self, thread: str) -> None:
         """Make a thread's deletion final."""
@@ -82,7 +82,7 @@ class UndoLog:
         entry = self.turn, *key, rows, pending
         self._connection.execute("INSERT INTO undo VALUES (NULL, ?, ?, ?, ?, ?, ?)", entry)
 
-    def _mark(self, name: str) -> list[int]:
+    def _start_of(self, name: str) -> list[int]:
         query = "SELECT number FROM undo WHERE id = ? AND rows IS NULL"
         return [number for (number,) in self._connection.execute(query, (name,))]
 

@@ -12,8 +12,8 @@ from typing import Any, Generic, NamedTuple, TypeVar
 
 from ..agents.attribute_records import split_record
 from ..agents.carried_calls import TURN_SKIPPED, call_key, carried_calls_of
-from ..agents.mutations import Mutations
-from ..agents.scope import Scope, current
+from ..agents.mutations import split_changes
+from ..agents.scope import Scope
 from ..agents.session import Json
 
 Position = TypeVar("Position")
@@ -85,8 +85,7 @@ def _outcome(steps: Json, render: Render) -> str:
     step = own[-1]
     if step["state"] == "FAILED":
         return f"Its error: {step['error']['message'][:_OUTCOME_CHARS_MAX]}"
-    # Without arguments, this only removes the record of the step's changes.
-    result = render(Mutations(current().session, step["name"], {}).restore(split_record(step)[0]))
+    result = render(split_changes(step["name"], split_record(step)[0])[0])
     if result is None:
         return _PARTIAL
     text = json.dumps(result, ensure_ascii=False)

@@ -57,7 +57,7 @@ def _check(agent: Agent[Any], options: Json, *, in_step: bool) -> None:
             "a retried request would add its input to the conversation_id twice; "
             "use session=prism.openai_agents.ActorSession(self)"
         )
-    # A finished step is never replayed, so a session that it creates is its own affair.
+    # A finished step is never replayed, so it may use any session.
     if session is not None and not isinstance(session, ActorSession) and not in_step:
         raise UsageError(
             f"a restart would lose or repeat the items of the {type(session).__name__}; "

@@ -8,10 +8,10 @@ import os
 from collections.abc import Callable
 from typing import Any, Generic
 
-from .._dual import Async, Operation, P, T, block
+from .._dual import Async, Operation, P, T, block, is_task_cancellation
 from .._json import dumps
 from ..errors import ApiError, UsageError
-from .attempt import detach, is_task_cancellation
+from .attempt import detach
 from .cancellations import is_cancelled
 from .functions import declare
 from .losers import cancel_dropped

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from contextlib import nullcontext, suppress
 from typing import Any, Optional
 
-from .._dual import BLOCKING, Async, block, call_user
+from .._dual import BLOCKING, Async, block, call_user, is_task_cancellation
 from .._json import dumps
 from ..errors import (
     ApiError,
@@ -302,11 +302,6 @@ class LocalStep:
         if self._session.replays:
             failure["kind"] = (isinstance(error, StepFailed) and error.type) or type(error).__name__
         return attempt._outcome(error=failure)
-
-
-def is_task_cancellation(error: BaseException) -> bool:
-    """Recognize `asyncio.CancelledError` without importing asyncio."""
-    return isinstance(error, getattr(sys.modules.get("asyncio"), "CancelledError", ()))
 
 
 def detach(work: Callable[[], Async[object]]) -> None:

@@ -25,12 +25,11 @@ from .history import ancestors
 from .lost_changes import ChangeCheck, first_problem
 from .mutations import Mutations
 from .scope import Scope, known_scope, resolved
-from .session import VALUE_BYTES_MAX, Json, Session
+from .session import WRAPPED_BYTES_MAX, Json, Session
 
 # Stashes hold this key, with the IDs of the changes that a rollback took from carried-over tool calls.
 UNDONE_KEY = "_undone_edits"
 _UNDONE_MAX = 10_000
-_WRAPPER_BYTES = 200
 # The kinds of edits that a rollback can take from a step.
 _UNDOABLE = ("step", "unknown")
 
@@ -90,9 +89,11 @@ class AttributeEdits:
             is_handover = fibers != self._users.get(name, {})
             self._watcher.access(name, "step" if scope.attempt else "turn", is_handover=is_handover)
             self._users[name] = fibers
-            self._tell_blocks(name, scope.path, scope.memo.path if scope.memo and not scope.attempt else None)
+            self._report_access(
+                name, scope.path, scope.memo.path if scope.memo and not scope.attempt else None
+            )
 
-    def _tell_blocks(self, name: str, path: str, task: str | None = None) -> None:
+    def _report_access(self, name: str, path: str, task: str | None = None) -> None:
         for graph in self._graphs:
             graph.access(name, task)
         for fiber, edits in list(self._fibers.items()):
@@ -197,7 +198,7 @@ class AttributeEdits:
         """Return the value to record, which is usually the result itself."""
         if not (edits := dict(self._unconfirmed)):
             return result
-        if len(dumps([result, [*edits.items()]])) > VALUE_BYTES_MAX - _WRAPPER_BYTES:
+        if len(dumps([result, [*edits.items()]])) > WRAPPED_BYTES_MAX:
             # Prism would refuse the result, although the step's effect has happened.
             with self._lock:
                 for key in edits:
@@ -255,7 +256,7 @@ class AttributeEdits:
         for key, edit in edits.items():
             self._seen.add(key)
             owner = step if is_earlier else max(edit.get("fibers", ()), key=len, default="")
-            self._tell_blocks(attribute_of(edit), owner)
+            self._report_access(attribute_of(edit), owner)
             self._unconfirmed[key] = edit = self._replay.rebased(edit) if is_earlier else edit
             if key not in present and (cause := self._replay.apply(edit, is_disturbed=is_disturbed)):
                 self.refuse(attribute_of(edit), cause)

@@ -20,7 +20,7 @@ from .attribute_records import RECORD_KEY, UNRECORDABLE, Edit, attribute_of, wit
 from .attribute_replay import AttributeReplay
 from .attribute_setup import SetupCheck
 from .session import VALUE_BYTES_MAX, Json
-from .state_changes import assign
+from .state_changes import assignment
 
 if TYPE_CHECKING:
     from .attribute_edits import AttributeEdits
@@ -208,7 +208,10 @@ class FiberEdits:
         if not (self._has_record and self.scope.session.has_turns):
             record = {**header, "edits": self.log.edits}
             return {"state": with_record(self.scope.path, state, record)}, committed
-        changes = [assign(["result"], state), *(assign([RECORD_KEY, key], it) for key, it in header.items())]
+        changes = [
+            assignment(["result"], state),
+            *(assignment([RECORD_KEY, key], it) for key, it in header.items()),
+        ]
         changes.append({"path": [RECORD_KEY, "edits"], "keep": kept, "append": self.log.edits[kept:]})
         return {"changes": changes}, committed
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import Any
 
-from .._changes import ABSENT, SCALARS, Path, assign, dump, entries_of, fingerprint, load, lookup
+from .._changes import ABSENT, SCALARS, assign, dump, entries_of, find, fingerprint, load, lookup
 from ..errors import describe
 from .attribute_records import Edit, attribute_of, checksum
 from .identities import class_name, graft, outline
@@ -58,7 +58,7 @@ class AttributeReplay:
         edit = {field: value for field, value in edit.items() if field != "links"}
         *parent, _ = load(edit["path"])
         if edit.get("old") == fingerprint(ABSENT) and isinstance(
-            items := _find(self._values, (*parent,)), list
+            items := find(self._values, (*parent,)), list
         ):
             edit["path"] = dump((*parent, len(items)))
         return edit
@@ -69,9 +69,9 @@ class AttributeReplay:
             if not (step := self.awaited.get(name)):
                 return  # The replay skips that step's caller too.
             if "variable_of" in edit:
-                return self._hold_variable(edit, _find(step.variables, load(edit["path"])))
+                return self._hold_variable(edit, find(step.variables, load(edit["path"])))
             root = step.arguments
-        found = self._held[edit["token"]] = _find(root, load(edit["path"]))
+        found = self._held[edit["token"]] = find(root, load(edit["path"]))
         if found is ABSENT or (is_disturbed and outline(entries_of(found)) != edit["outline"]):
             self._misplaced.add(edit["token"])
 
@@ -101,15 +101,9 @@ class AttributeReplay:
 
     def _is_grafted(self, edit: Edit) -> bool:
         """Return whether a link to the edited object has brought this edit along."""
-        return id(_find(self._values, load(edit["path"])[:-1])) in self._grafted and self.is_present(edit)
+        return id(find(self._values, load(edit["path"])[:-1])) in self._grafted and self.is_present(edit)
 
     def _is_untouched(self, edit: Edit) -> bool:
         with suppress(LookupError, TypeError, AttributeError):
             return bool(fingerprint(lookup(self._values, load(edit["path"]))) == edit["old"])
         return False
-
-
-def _find(root: Any, path: Path) -> Any:
-    with suppress(LookupError, TypeError, AttributeError):
-        return lookup(root, path)
-    return ABSENT

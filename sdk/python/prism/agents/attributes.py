@@ -7,13 +7,13 @@ from functools import cached_property
 from typing import Any, ClassVar, NamedTuple, get_origin
 
 from .._hints import bound_hints
-from .saved_values import Edit, SavedValue, copy_of, encode
+from .saved_values import SavedValue, ValueUpdate, copy_of, encode
 from .session import Json
-from .snapshots import Snapshot
-from .state_changes import apply_changes, assign, changes_between
+from .snapshots import PointerSnapshot
+from .state_changes import apply_changes, assignment, changes_between
 
 
-class Update(NamedTuple):
+class StateUpdate(NamedTuple):
     """A turn's changes, and for each attribute to rebuild the number of list items that stay."""
 
     changes: list[Json]
@@ -46,17 +46,17 @@ class Attributes:
         # An actor without public attributes may have hints that only a type checker can resolve.
         return bound_hints(self._class)
 
-    def update(self) -> Update:
+    def update(self) -> StateUpdate:
         """Return the changes since the last stash. Raises `TypeError` if a value cannot be saved."""
         deleted = [name for name in self.saved if name not in self._values]
-        update = Update([{"path": [name], "delete": True} for name in deleted], {})
+        update = StateUpdate([{"path": [name], "delete": True} for name in deleted], {})
         for name in self._public():
             if edit := self._edit(name):
                 update.changes.extend(edit.changes)
                 update.rebuilt[name] = edit.kept
         return update
 
-    def commit(self, update: Update) -> None:
+    def commit(self, update: StateUpdate) -> None:
         """Continue from an update that Prism has stored."""
         apply_changes(self.saved, update.changes)
         self._loaded = {name: value for name, value in self._loaded.items() if name in self.saved}
@@ -74,7 +74,7 @@ class Attributes:
             self._rebuild(name, loaded.unchanged_items(self._values.get(name)))
         self._reset()
 
-    def snapshots(self, name: str) -> list[Snapshot]:
+    def snapshots(self, name: str) -> list[PointerSnapshot]:
         """Return the snapshots of an attribute from the start of the turn, if it is saved."""
         return self._loaded[name].snapshots() if name in self._loaded else []
 
@@ -104,18 +104,20 @@ class Attributes:
     def _hint(self, name: str) -> Any:
         return self._hints.get(name, Any)
 
-    def _edit(self, name: str) -> Edit | None:
+    def _edit(self, name: str) -> ValueUpdate | None:
         if name not in self.saved:
             stored = self.stored(name)
             # An unchanged default stays out of the state, so that an upgrade can edit it.
             is_default = name in self._defaults and not changes_between([name], self._defaults[name], stored)
-            return None if is_default else Edit([assign([name], stored)], 0)
+            return None if is_default else ValueUpdate([assignment([name], stored)], 0)
         loaded, value, saved = self._loaded[name], self._values[name], self.saved[name]
         if loaded.is_unchanged(value):
             return None
         if edit := loaded.edit_end([name], saved, value):
             return edit
-        return Edit(changes_between([name], saved, loaded.keep_unknown_fields(value, self.stored(name))), 0)
+        return ValueUpdate(
+            changes_between([name], saved, loaded.keep_unknown_fields(value, self.stored(name))), 0
+        )
 
     def _rebuild(self, name: str, kept: int) -> None:
         if name not in self._loaded:

@@ -6,12 +6,12 @@ A call is carried over if no model requested it in the turn that runs it, as whe
 from __future__ import annotations
 
 import copy
-import sys
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, nullcontext
 from contextvars import ContextVar
 from typing import TYPE_CHECKING
 
+from .._dual import is_task_cancellation
 from .._json import digest, dumps
 from ..errors import ApiError, StepCancelled, StepFailed, UnrecordableResult, UsageError
 from .memo import StepMemo
@@ -63,7 +63,7 @@ class CallMemo:
         try:
             yield
         except BaseException as error:
-            if _is_cancellation(error):
+            if isinstance(error, StepCancelled) or is_task_cancellation(error):
                 self.interrupt()
             raise
         finally:
@@ -162,12 +162,6 @@ def _within_limits(calls: list[Json]) -> list[Json]:
 
 def _limited(step: Json, bytes_max: int) -> Json:
     return step if len(dumps(step)) <= bytes_max else _stand_in(step["name"], "ResultTooLarge", _TOO_LARGE)
-
-
-def _is_cancellation(error: BaseException) -> bool:
-    """A blocking program does not import asyncio."""
-    asyncio = sys.modules.get("asyncio")
-    return isinstance(error, (StepCancelled, asyncio.CancelledError) if asyncio else StepCancelled)
 
 
 def _key(entry: Json) -> tuple[str, str]:

@@ -6,13 +6,13 @@ from collections.abc import Set
 from itertools import zip_longest
 from typing import Any
 
-from .snapshots import BLOCK_ITEMS, Snapshot
+from .snapshots import BLOCK_ITEMS, PointerSnapshot
 
 
 class LargeValue:
     """The state of a value. A list is split into blocks, so that an append renews only the last one."""
 
-    def __init__(self, blocks: list[Snapshot]) -> None:
+    def __init__(self, blocks: list[PointerSnapshot]) -> None:
         self._blocks = blocks
         self.value: Any = None
 
@@ -20,7 +20,7 @@ class LargeValue:
         """Note the current state, except that of the objects with the IDs in `ignored`."""
         self.value, parts = value, _parts(value)
         self._blocks = [
-            block if block and block.is_reusable(part, ignored) else Snapshot(part, ignored)
+            block if block and block.is_reusable(part, ignored) else PointerSnapshot(part, ignored)
             for part, block in zip_longest(parts, self._blocks[: len(parts)])
         ]
 
@@ -28,14 +28,16 @@ class LargeValue:
         """Return the objects of unknown kinds that `renew` has found, or would have without `ignored`."""
         blocks = zip(self._blocks, _parts(self.value))
         return [
-            it for block, part in blocks for it in (Snapshot(part) if block.is_partial else block).unknown
+            it
+            for block, part in blocks
+            for it in (PointerSnapshot(part) if block.is_partial else block).unknown
         ]
 
     def has_changed(self) -> bool:
         """Return whether the value has changed since `renew`."""
         parts = _parts(self.value)
         return len(parts) != len(self._blocks) or not all(
-            map(Snapshot.has_same_pointers, self._blocks, parts)
+            map(PointerSnapshot.has_same_pointers, self._blocks, parts)
         )
 
 

@@ -9,7 +9,7 @@ from collections.abc import AsyncGenerator, Callable, Generator
 from contextlib import suppress
 from typing import Any, NamedTuple
 
-from .._changes import ABSENT, Path, dump, lookup
+from .._changes import ABSENT, Path, dump, find
 from .._json import digest
 
 # These can be closed too, but a program cannot open their contents again.
@@ -26,16 +26,14 @@ def summarize(value: Any) -> str:
     """Summarize an entry's contents, or its type if they cannot be read."""
     with suppress(Exception):  # Serializers are the program's code.
         return digest([] if value is ABSENT else [dump(value)])[:8]
+    return (pickle_digest(value) or "")[:8] or type(value).__name__
+
+
+def pickle_digest(value: Any) -> str | None:
+    """Summarize the whole state of an object, unless it cannot be pickled."""
     with suppress(Exception):
-        return hashlib.sha256(pickle.dumps(value, pickle.HIGHEST_PROTOCOL)).hexdigest()[:8]
-    return type(value).__name__
-
-
-def entry_at(arguments: dict[str, Any], path: Path) -> Any:
-    """Return an entry, or `ABSENT` if it or one of its parents does not exist."""
-    with suppress(LookupError, TypeError, AttributeError):
-        return lookup(arguments, path)
-    return ABSENT
+        return hashlib.sha256(pickle.dumps(value, pickle.HIGHEST_PROTOCOL)).hexdigest()
+    return None
 
 
 class LostChange(NamedTuple):
@@ -51,7 +49,7 @@ class LostChange(NamedTuple):
 
     def entry(self) -> Any:
         """Return the entry's current value."""
-        return entry_at(self.arguments, self.path)
+        return find(self.arguments, self.path)
 
     def is_present(self) -> bool:
         """Return whether the entry has the contents that it had in the first run."""

@@ -7,26 +7,33 @@ from collections.abc import Set
 from contextlib import suppress
 from typing import Any
 
-from .._changes import ABSENT, SCALARS, Change, Path, Snapshot, assign, dump, fingerprint, load, lookup
+from .._changes import ABSENT, SCALARS, Change, Path, Snapshot, assign, dump, find, fingerprint, load, lookup
 from .._json import digest, dumps
 from ..errors import describe
 from .attribute_records import split_record
 from .interference import Interference
-from .lost_changes import LostChange, entry_at, is_connection, summarize
-from .session import VALUE_BYTES_MAX, Json, Session
+from .lost_changes import LostChange, is_connection, summarize
+from .session import WRAPPED_BYTES_MAX, Json, Session
 
 _CHANGES = "$prism.changes"
 # One missing entry is enough to stop a replay.
 _LOST_MAX = 20
-_WRAPPER_BYTES = 200
+
+
+def split_changes(step: str, recorded: Any) -> tuple[Any, Json | None]:
+    """Return a step's result, and the record of its changes to its arguments."""
+    record = recorded.get(_CHANGES) if isinstance(recorded, dict) else None
+    # Older SDKs and operators wrap nothing, so the key alone proves nothing.
+    if isinstance(record, dict) and record.get("step") == digest(step):
+        return recorded["result"], record
+    return recorded, None
 
 
 def rename_step(recorded: Any, old: str, new: str) -> None:
     """Make the changes in the recorded result of the step `old` count for the step `new`."""
     result, attributes = split_record({"name": old, "result": recorded})
-    for record in attributes, result.get(_CHANGES) if isinstance(result, dict) else None:
-        if isinstance(record, dict) and record.get("step") == digest(old):
-            record["step"] = digest(new)
+    for record in filter(None, (attributes, split_changes(old, result)[1])):
+        record["step"] = digest(new)
 
 
 class Mutations:
@@ -66,7 +73,7 @@ class Mutations:
         edits = self._edits()
         # A result with the reserved key is wrapped too, so that outside data never counts as changes.
         is_reserved = isinstance(result, dict) and _CHANGES in result
-        if edits and len(dumps([result, edits])) > VALUE_BYTES_MAX - _WRAPPER_BYTES:
+        if edits and len(dumps([result, edits])) > WRAPPED_BYTES_MAX:
             self._lose(self._changes(), "it exceeds 16 MiB")
             edits = []
         if not (edits or is_reserved or self._lost):
@@ -105,7 +112,7 @@ class Mutations:
         """Return the path and contents of each entry that other code has changed since the attempt."""
         found = []
         for path, outcome in self._outcomes.items():
-            if (new := summarize(entry_at(self.arguments, path))) != outcome:
+            if (new := summarize(find(self.arguments, path))) != outcome:
                 with suppress(Exception):  # A key that cannot be stored cannot identify a later step either.
                     found.append([dump(path), new])
         return found
@@ -117,18 +124,15 @@ class Mutations:
 
     def restore(self, recorded: Any) -> Any:
         """Return the step's result. In a replay, also repeat its changes."""
-        record = recorded.get(_CHANGES) if isinstance(recorded, dict) else None
-        # Older SDKs and operators wrap nothing, so the key alone proves nothing.
-        if not isinstance(record, dict) or record.get("step") != digest(self.step):
-            return recorded
-        if self.arguments and not self._executed:
+        result, record = split_changes(self.step, recorded)
+        if record and self.arguments and not self._executed:
             try:
                 self._replay(record)
                 for path, old, new, cause in record.get("lost", ()):
                     self._expect(load(path), new, cause, old)
             except Exception as error:  # An upgrade has changed a class.
                 self._expect((min(self.arguments),), "", f"its record does not fit ({describe(error)})")
-        return recorded["result"]
+        return result
 
     def _replay(self, record: Json) -> None:
         self._apply(record["edits"])
@@ -158,7 +162,7 @@ class Mutations:
                 self._expect(path, summarize(value), "its contents differ from those that the step saw")
 
     def _expect(self, path: Path, new: str, cause: str, old: str | None = None) -> None:
-        old = old or summarize(entry_at(self.arguments, path))
+        old = old or summarize(find(self.arguments, path))
         self.missing[path] = LostChange(self.step, self.arguments, path, old, new, cause)
 
     def close(self) -> None:

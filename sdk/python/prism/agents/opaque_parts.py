@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import hashlib
-import pickle
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from typing import Any
@@ -11,6 +9,7 @@ from typing import Any
 from .._changes import holds_data
 from .._hints import is_record
 from .._json import digest
+from .lost_changes import pickle_digest
 from .snapshots import is_container, private_fields, unknown_in
 
 # These base classes add no state.
@@ -22,14 +21,14 @@ class OpaqueParts:
 
     def __init__(self, unknown: Iterable[Any], stored: Callable[[], Any]) -> None:
         self._stored = stored
-        self._pickles = [(part, _pickle_digest(part)) for part in _opaque_among(unknown)]
+        self._pickles = [(part, _state_digest(part)) for part in _opaque_among(unknown)]
         # A library's object may change only a cache, but a dataclass's private field is always stored.
         is_exact = all(before and is_record(type(part)) for part, before in self._pickles)
         self._form = None if is_exact else self._stored_digest()
 
     def changed_type(self) -> type | None:
         """Return the class of an object that has changed. One that cannot be stored is no state."""
-        changed = [part for part, before in self._pickles if before and _pickle_digest(part) != before]
+        changed = [part for part, before in self._pickles if before and _state_digest(part) != before]
         if not changed and self._form:
             changed = [part for part, before in self._pickles if not before]
         if changed and self._stored_digest() not in (None, self._form):
@@ -71,7 +70,7 @@ def _hidden_state(part: Any) -> Any:
     return part
 
 
-def _pickle_digest(part: Any) -> bytes | None:
-    with suppress(Exception):
-        return hashlib.sha256(pickle.dumps(_hidden_state(part), pickle.HIGHEST_PROTOCOL)).digest()
+def _state_digest(part: Any) -> str | None:
+    with suppress(Exception):  # Properties are the program's code.
+        return pickle_digest(_hidden_state(part))
     return None

@@ -6,7 +6,7 @@ The server ends a skipped turn without the program, so nothing records which of 
 from __future__ import annotations
 
 from .session import Json
-from .state_changes import assign
+from .state_changes import assignment
 
 # Stashes hold this key, but only while a call is pending.
 PENDING_KEY = "_pending_calls"
@@ -43,5 +43,5 @@ class PendingCalls:
         if not entry:
             return [{"path": [PENDING_KEY], "delete": True}] if self._saved else []
         if self._saved and self._saved["calls"] == entry["calls"]:
-            return [assign([PENDING_KEY, "turn"], entry["turn"])]
-        return [assign([PENDING_KEY], entry)]
+            return [assignment([PENDING_KEY, "turn"], entry["turn"])]
+        return [assignment([PENDING_KEY], entry)]

@@ -12,7 +12,7 @@ from .._columns import decode_copy, plain_copy
 from .._hints import ADAPTED, members, split
 from .._json import restore_recorded, store
 from .session import Json
-from .snapshots import ListSnapshot, Snapshot
+from .snapshots import ListSnapshot, PointerSnapshot
 from .state_changes import splice
 from .unknown_fields import UnknownFields
 
@@ -20,7 +20,7 @@ from .unknown_fields import UnknownFields
 _SAMPLE_ITEMS = 8
 
 
-class Edit(NamedTuple):
+class ValueUpdate(NamedTuple):
     """The changes to a value, and the number of list items that they leave alone."""
 
     changes: list[Json]
@@ -52,7 +52,7 @@ class SavedValue:
         self._splits = len(options) == 1 and options[0] in (Any, list, abc.Sequence)
         self._items: list[Any] = []
         self._list: ListSnapshot | None = None
-        self._whole: Snapshot | None = None
+        self._whole: PointerSnapshot | None = None
         # Whether the value has been saved since the start. A field that an upgrade has added gets a
         # default, which may differ in the next process unless it is saved.
         self.is_verified = False
@@ -76,10 +76,10 @@ class SavedValue:
             self._items, self._list, self._whole = list(value), self._list or ListSnapshot(), None
             self._list.update(value, kept)
         else:
-            self._items, self._list, self._whole = [], None, Snapshot([value])
+            self._items, self._list, self._whole = [], None, PointerSnapshot([value])
         return value
 
-    def snapshots(self) -> list[Snapshot]:
+    def snapshots(self) -> list[PointerSnapshot]:
         """Return the snapshots of the loaded value: one for each block of a list, or else one in all."""
         return list(self._list.blocks) if self._list else [self._whole] if self._whole else []
 
@@ -91,7 +91,7 @@ class SavedValue:
         """Return a number of items at the start of a list that are as they were loaded."""
         return self._list.unchanged(value) if self._list and type(value) is list else 0
 
-    def edit_end(self, path: list[str], stored: Any, value: Any) -> Edit | None:
+    def edit_end(self, path: list[str], stored: Any, value: Any) -> ValueUpdate | None:
         """Return the changes to a list by encoding only its end, if that is possible."""
         (path, items), kept = _array_in(path, stored), self.unchanged_items(value)
         if not kept or items is None:
@@ -107,7 +107,7 @@ class SavedValue:
         if rest:
             new = {ADAPTED: rest} if is_adapted else rest
             rest = _array_in([], self.keep_unknown_fields(value[kept:], new))[1] or []
-        return Edit(splice(path, kept, items[kept:], rest), kept)
+        return ValueUpdate(splice(path, kept, items[kept:], rest), kept)
 
     def keep_unknown_fields(self, value: Any, new: Any) -> Any:
         """Return `new`, the JSON form of `value`, with the fields that only another version knows."""

@@ -34,6 +34,8 @@ if TYPE_CHECKING:
 Json = dict[str, Any]
 FINISHED = ("COMPLETED", "FAILED", "CANCELLED")
 VALUE_BYTES_MAX = 16 << 20
+# The limit for a result and its changes, which leaves room for the object that wraps them.
+WRAPPED_BYTES_MAX = VALUE_BYTES_MAX - 200
 _BODY_BYTES_MAX = VALUE_BYTES_MAX + (1 << 20)
 _POLL_SECONDS_MIN = 0.2
 
@@ -87,7 +89,7 @@ class Session:
         self.turn_listeners: list[Callable[[bool], None]] | None = None
         self.attribute_edits: AttributeEdits | None = None
         self.carried_calls: CarriedCalls | None = None
-        # What adapters keep for the life of this run.
+        # The objects that adapters keep for the life of this run.
         self.adapter_state: dict[object, Any] = {}
         self._halted: str | None = None
 

@@ -56,7 +56,7 @@ def _select(values: list[Any], types: set[type], wanted: set[type]) -> list[Any]
     return list(compress(values, map(wanted.__contains__, map(type, values))))
 
 
-class Snapshot:
+class PointerSnapshot:
     """The state of some values. One that holds an object of an unknown kind never counts as unchanged."""
 
     def __init__(self, values: list[Any], ignored: Set[int] = frozenset()) -> None:
@@ -118,24 +118,24 @@ class Snapshot:
 
 def holds_any(value: Any, objects: Set[int]) -> bool:
     """Return whether a value is or contains an object with one of these IDs."""
-    return Snapshot([value], objects).is_partial
+    return PointerSnapshot([value], objects).is_partial
 
 
 def unknown_in(value: Any) -> list[Any]:
     """Return the objects in a value with a state that `entries_of` does not list in full."""
-    return [] if type(value) in SCALARS else Snapshot([value]).unknown
+    return [] if type(value) in SCALARS else PointerSnapshot([value]).unknown
 
 
 class ListSnapshot:
     """The state of a list, which can tell how much of its start is unchanged."""
 
     def __init__(self) -> None:
-        self.blocks: list[Snapshot] = []
+        self.blocks: list[PointerSnapshot] = []
 
     def update(self, items: list[Any], kept: int) -> None:
         """Follow a list whose first `kept` items are unchanged."""
         starts = range(kept - kept % BLOCK_ITEMS, len(items), BLOCK_ITEMS)
-        self.blocks[kept // BLOCK_ITEMS :] = [Snapshot(items[at : at + BLOCK_ITEMS]) for at in starts]
+        self.blocks[kept // BLOCK_ITEMS :] = [PointerSnapshot(items[at : at + BLOCK_ITEMS]) for at in starts]
 
     def unchanged(self, items: list[Any]) -> int:
         """Return a number of items at the start that have not changed."""

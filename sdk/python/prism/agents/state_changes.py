@@ -27,12 +27,14 @@ def changes_between(path: list[str], old: Any, new: Any) -> list[Json]:
             changes = [{"path": [*path, key], "delete": True} for key in old if key not in new]
             for key, value in new.items():
                 inner = [*path, key]
-                changes += changes_between(inner, old[key], value) if key in old else [assign(inner, value)]
+                changes += (
+                    changes_between(inner, old[key], value) if key in old else [assignment(inner, value)]
+                )
             return changes
-    return [assign(path, new)]
+    return [assignment(path, new)]
 
 
-def assign(path: list[str], value: Any) -> Json:
+def assignment(path: list[str], value: Any) -> Json:
     """Return the change that replaces a value."""
     return {"path": path, "value": value}
 

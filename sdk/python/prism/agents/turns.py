@@ -21,7 +21,7 @@ from .queries import queries_of
 from .read_only import call_on_copy
 from .scope import Scope, current, reading_scope
 from .session import Json
-from .state_changes import apply_changes, assign
+from .state_changes import apply_changes, assignment
 
 if TYPE_CHECKING:
     from .actors import Method
@@ -169,7 +169,7 @@ class TurnLoop:
             changes = [*update.changes, *self._carried.pending.changes(pending)]
             for (key, new), old in zip(reserved.items(), (self._carried.kept, self._undone)):
                 if new != old:
-                    changes.append(assign([key], new) if new else {"path": [key], "delete": True})
+                    changes.append(assignment([key], new) if new else {"path": [key], "delete": True})
             await commit_stash(self._scope, {"changes": changes, "turn": outcome})
         else:
             # An older cluster takes the reply as a step, and the state only whole.

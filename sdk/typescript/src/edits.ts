@@ -15,7 +15,8 @@ export type Part = { at: Path; old: string; now: string } & ({ key: string; item
 /** The paths of all parts refer to the state before the edit. `lost` is the cause if the change cannot be recorded. */
 export type Edit = { parts: Part[] } | { lost: string };
 
-const CONFLICT = "a replay cannot repeat a change to it; do not change one property in a step or fiber and in code that runs beside it";
+export const CONFLICT =
+  "a replay cannot repeat a change to it; do not change one property in a step or fiber and in code that runs beside it";
 
 export function partsOf(edit: Edit): Part[] {
   return "parts" in edit ? edit.parts : [];
@@ -28,6 +29,18 @@ export function propertyOf(part: Part): string {
 
 export function propertiesOf(edits: Edit[]): string[] {
   return [...new Set(edits.flatMap(partsOf).map(propertyOf))];
+}
+
+/** Returns whether the order of two edits may matter. */
+export function overlap(one: Edit, other: Edit): boolean {
+  return partsOf(one).some((a) => partsOf(other).some((b) => covers(a, b) || covers(b, a)));
+}
+
+/** Returns whether `outer` replaces the place that `inner` changes. */
+function covers(outer: Part, inner: Part): boolean {
+  if (!outer.at.every((key, depth) => key === inner.at[depth])) return false;
+  const next = inner.at[outer.at.length] ?? ("key" in inner ? inner.key : undefined);
+  return "key" in outer ? next === outer.key : typeof next !== "number" || next >= outer.keep;
 }
 
 /** Returns a step's result or a fiber's state together with edits. `decode` ignores them. */

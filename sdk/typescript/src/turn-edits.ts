@@ -8,7 +8,7 @@ import { isDeepStrictEqual } from "node:util";
 
 import { Closure } from "./closures.ts";
 import { containerKind } from "./containers.ts";
-import { type Edit, type Outside, applyEdit, recordOf, withEdits } from "./edits.ts";
+import { CONFLICT, type Edit, type Outside, applyEdit, overlap, recordOf, withEdits } from "./edits.ts";
 import { UsageError } from "./errors.ts";
 import { FiberEdits } from "./fiber-edits.ts";
 import { ancestors } from "./history.ts";
@@ -42,6 +42,8 @@ export class TurnEdits {
   readonly #isStrict: boolean;
   /** The edits that each new result carries, by ID. */
   readonly #unconfirmed = new Map<string, StepEdit>();
+  /** The edits that no result has brought to the code outside steps. A replay has not repeated them at this point. */
+  readonly #undelivered = new Map<string, StepEdit>();
   /** The IDs of the edits that this process has made or repeated. */
   readonly #seen = new Set<string>();
   /** The steps that have a mark, until they return a result. */
@@ -95,9 +97,16 @@ export class TurnEdits {
   /** Attributes the changes since the last switch to the code that was running. */
   #switchTo(isInStep: boolean): void {
     if (!this.#shadow) this.#shadow = new Shadow(this.state);
-    else if (!this.#isInStep) this.#shadow.skip();
-    else this.#note(this.#shadow.edit(this.#locator()));
+    else if (this.#isInStep) this.#note(this.#shadow.edit(this.#locator()));
+    else if (this.#undelivered.size > 0) this.#noteConflict(this.#shadow.edit(() => undefined));
+    else this.#shadow.skip();
     this.#isInStep = isInStep;
+  }
+
+  /** A replay runs the code outside steps before the undelivered edits, so it must fail if that order matters. */
+  #noteConflict(later: Edit | undefined): void {
+    const overtaken = later && [...this.#undelivered.values()].find(({ edit }) => overlap(edit, later));
+    if (overtaken) this.#add({ ...overtaken, edit: { lost: CONFLICT } });
   }
 
   /** Reads a function's variables only once its step has added an object. */
@@ -132,10 +141,14 @@ export class TurnEdits {
 
   #note(edit: Edit | undefined): void {
     if (!edit) return;
-    const id = randomUUID().slice(-12);
-    this.#seen.add(id);
-    this.#unconfirmed.set(id, { edit, step: this.#step, fibers: this.#stepFibers });
+    this.#add({ edit, step: this.#step, fibers: this.#stepFibers });
     this.checkRecordable(edit);
+  }
+
+  #add(edit: StepEdit, id = randomUUID().slice(-12)): void {
+    this.#seen.add(id);
+    this.#unconfirmed.set(id, edit);
+    this.#undelivered.set(id, edit);
   }
 
   /** Calls a step's function, and returns the result to record. */
@@ -182,10 +195,10 @@ export class TurnEdits {
       const { fibers } = recorded;
       if (Object.entries(fibers).some(([path, stash]) => (this.#resumed.get(path) ?? 0) > stash)) continue;
       if (!this.#seen.has(id)) {
-        this.#seen.add(id);
-        this.#unconfirmed.set(id, recorded);
         this.#repeat(scope, recorded);
+        this.#add(recorded, id);
       }
+      if (!scope.attempt) this.#undelivered.delete(id);
       // A replay skips the steps inside a finished step, and a stash would drop the edits of steps outside its fiber.
       if (!scope.attempt && around.every((path) => path in fibers)) this.#unconfirmed.delete(id);
     }
@@ -196,7 +209,7 @@ export class TurnEdits {
     const innermost = Object.keys(fibers).reduce((one, other) => (one.length > other.length ? one : other), "");
     for (const fiber of this.fibers.values()) fiber.enter(`${innermost}/`);
     const wasInStep = this.#isInStep;
-    if (wasInStep) this.#switchTo(false);
+    if (this.#shadow) this.#switchTo(false);
     const closures = new Map<string, Closure>();
     const find = ({ of, path }: Outside) => {
       const found = this.#closureOf(of, closures)?.at(path);
@@ -204,7 +217,8 @@ export class TurnEdits {
       return found;
     };
     this.refuse(applyEdit(this.state, edit, { mayBePresent: this.#called.has(step), outside: outsideOf(this.state, find) }));
-    if (wasInStep) this.#switchTo(true);
+    this.#shadow?.skip();
+    this.#isInStep = wasInStep;
     this.enter(scope);
   }
 

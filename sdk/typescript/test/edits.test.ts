@@ -3,7 +3,9 @@ import { test } from "node:test";
 import { setTimeout } from "node:timers/promises";
 import { inspect } from "node:util";
 
+import { CONFLICT, type Edit, applyEdit } from "../src/edits.ts";
 import { PermanentError, actor, approval, fiber, race, sleep, step } from "../src/index.ts";
+import { Shadow } from "../src/shadow.ts";
 import { Runner } from "../src/testing/index.ts";
 
 const init = () => ({
@@ -144,18 +146,33 @@ refuses("a stash has dropped a step that added a variable of the fiber", /UsageE
   }),
 );
 
-refuses("a step and other code replace the same object", /UsageError.*code that runs beside it/, async (state) => {
-  const changed = Promise.withResolvers<undefined>();
-  const slow = inStep(() => ((state.record = { by: "step" }), setTimeout(20).then(() => changed.promise)));
-  await sleep(10);
-  state.record = { by: "turn" };
-  changed.resolve(undefined);
+/** Changes the state in a step, and then beside that step. A replay runs the two changes in the other order. */
+const overlapping = (first: (state: State) => unknown, second: (state: State) => unknown) => async (state: State) => {
+  const mayEnd = Promise.withResolvers<unknown>();
+  const slow = inStep(() => (first(state), mayEnd.promise));
+  await sleep(50);
+  mayEnd.resolve(second(state));
   await slow;
+};
+const BESIDE = /UsageError.*code that runs beside it/;
+
+refuses("other code replaces a step's object", BESIDE, overlapping((it) => (it.record = { a: 3 }), (it) => (it.record = { a: 4 })));
+refuses("other code undoes a step's change", BESIDE, overlapping((it) => (it.count = 1), (it) => (it.count = 0)));
+refuses("other code moves the item that a step changed", BESIDE, overlapping((it) => it.rows[0]!.n++, (it) => it.rows.unshift({ n: 0 })));
+survives("a step's change to an item beside another item's addition", overlapping((it) => it.rows[0]!.n++, (it) => it.rows.push({ n: 2 })));
+
+test("an edit does not replace an object with other contents", () => {
+  const state = { record: { a: 1 } };
+  const shadow = new Shadow(state);
+  state.record = { a: 2 };
+  const edit = shadow.edit(() => undefined) as Edit;
+  assert.equal(applyEdit({ record: { a: 1 } }, edit), undefined);
+  assert.equal(applyEdit({ record: { a: 3 } }, edit), CONFLICT);
 });
 
 refuses(
   "other code makes the same change as a finished step inside a repeated one",
-  /UsageError.*code that runs beside it/,
+  BESIDE,
   async (state) => {
     const counted = Promise.withResolvers<undefined>();
     const outer = inStep(() => inStep(() => state.count++, "inner").then(() => counted.promise), "outer");

@@ -86,7 +86,7 @@ impl AgentTable {
             ),
             (
                 agent.pending_upgrade().is_none() || agent.defers_upgrade(),
-                "an upgrade waits for nothing",
+                "has a pending upgrade that no turn defers",
             ),
         ])
     }

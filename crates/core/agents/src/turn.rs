@@ -83,7 +83,7 @@ pub struct TurnRecord {
     pub finished: TimeMs,
     /// The version of the agent's type.
     pub version: Option<u32>,
-    /// What the agent and its descendants used meanwhile.
+    /// The usage of the agent and its descendants during the turn.
     pub usage: Usage,
     /// The number of its finished steps.
     pub step_count: u32,
@@ -180,7 +180,7 @@ impl AgentTable {
     /// Whether a message is unread, or its turn is in progress.
     pub fn awaits_turn(&self, agent: AgentId, message: u64) -> bool {
         // The `receive` that holds the message may be archived.
-        let is_unknown = self.agent(agent).is_some_and(|it| {
+        let may_be_archived = self.agent(agent).is_some_and(|it| {
             let receive = it.turns.as_ref().and_then(|turns| turns.receive.as_ref());
             receive.is_some_and(|name| self.step(agent, name).is_none())
                 && self.turns(agent).all(|turn| turn.message.id < message)
@@ -191,7 +191,7 @@ impl AgentTable {
         let is_unread = |step: &Arc<StepRecord>| {
             step.undelivered && step.message().is_some_and(|it| it.id == message)
         };
-        is_unknown
+        may_be_archived
             || self.messages.contains_key(&(agent, message))
             || self.turn_message(agent).is_some_and(|it| it.id == message)
             || self.steps(agent).any(is_unread)

@@ -72,7 +72,7 @@ pub(crate) struct HostedRun {
     pub keep_warm_ms: AtomicU64,
     /// Whether the servers are known to have the `replay` feature.
     pub replay_supported: AtomicBool,
-    /// Likewise for `turns`.
+    /// Whether the servers are known to have the `turns` feature.
     pub turns_supported: AtomicBool,
     /// Ends all work for the run.
     pub released: CancellationToken,

@@ -20,9 +20,9 @@ const SCOPE: &str = ".agent";
 /// The secrets in one call of a hosted run, and in its reply.
 #[derive(Debug, Default)]
 pub struct CallSecrets {
-    /// What to mask in the values that the call records.
+    /// The secrets to mask in the values that the call records.
     pub(crate) mask: SecretMask,
-    /// What the values that were loaded for the call contain.
+    /// The secrets in the values that were loaded for the call.
     pub(crate) revealed: RevealedSecrets,
 }
 

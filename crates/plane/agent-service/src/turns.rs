@@ -12,7 +12,7 @@ use crate::{AgentService, PayloadStore, Result, views};
 
 /// The largest message and result that lists and archives hold.
 const VALUE_BYTES_MAX: u64 = 64 << 10;
-/// Likewise for the result of a step.
+/// The largest result of a step that a turn shows.
 const STEP_BYTES_MAX: u64 = 16 << 10;
 
 /// Selects some of an agent's finished turns.
@@ -179,6 +179,6 @@ fn or_lost(loaded: Result<Option<Json>>) -> Result<Option<Json>> {
     }
 }
 
-fn is_lost(error: &Rejection) -> bool {
+pub(crate) fn is_lost(error: &Rejection) -> bool {
     error.reason == Reason::Lost && !error.retryable
 }

@@ -57,7 +57,7 @@ impl Draft<'_> {
     }
 }
 
-/// The result of a skipped step. By default it says that nothing happened, in the action's own form.
+/// The result of a skipped step. By default it reports no effect, in the action's own form.
 pub(super) fn skipped_result(skipped: &SkippedStep, kind: StepKind) -> StepResult {
     match (&skipped.result, kind) {
         (Some(result), _) => StepResult::Value(result.clone()),

@@ -111,8 +111,9 @@ impl Draft<'_> {
             step_count: (steps.len() + shown.len()) as u32,
             steps: shown.into_iter().map(Arc::new).collect(),
         };
-        let says_nothing = open.skipped || (open.inherited && record.outcome.is_err());
-        self.ended_turn = (!says_nothing).then_some((id, record.outcome.is_ok()));
+        // A rollout must not blame this version for an operator's skip, or for an earlier version's turn.
+        let is_blameless = open.skipped || (open.inherited && record.outcome.is_err());
+        self.ended_turn = (!is_blameless).then_some((id, record.outcome.is_ok()));
         self.update_turns(id, |turns| {
             (turns.receive, turns.open) = (None, None);
             (turns.last, turns.last_finished) = (record.number, record.finished);

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use prism_agents::{AgentCommand, TurnArchive};
 use prism_api::agent::{Json, TurnView};
 use prism_state::State;
-use prism_types::{AgentId, Millis, Reason};
+use prism_types::{AgentId, Millis};
 
 use crate::service::{find, internal};
-use crate::turns::TurnDetail;
+use crate::turns::{TurnDetail, is_lost};
 use crate::{AgentService, Result};
 
 /// Turns in one archive.
@@ -37,7 +37,7 @@ pub(super) async fn archive(service: &AgentService, id: AgentId) -> Result<()> {
     };
     let mut views = match last.filter(has_room) {
         Some(last) => match service.read_turns(&namespace, &last).await {
-            Err(error) if error.reason == Reason::Lost && !error.retryable => Vec::new(),
+            Err(error) if is_lost(&error) => Vec::new(),
             read => read?,
         },
         None => Vec::new(),

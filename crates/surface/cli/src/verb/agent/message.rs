@@ -107,7 +107,7 @@ async fn await_turn(
     server: &Server,
     out: &CliOutput,
 ) -> Result<(), Failure> {
-    let mut is_last_look = false;
+    let mut ended_early_before = false;
     loop {
         let request = routes::AgentTurns.at(name).query("message", message);
         let asked = Instant::now();
@@ -124,17 +124,17 @@ async fn await_turn(
         }
         let agent = get::view(name, server).await?;
         // The server ends the wait early once no turn can begin with the message, or when it stops.
-        let has_read_it = asked.elapsed() < LONG_POLL / 2;
+        let ended_early = asked.elapsed() < LONG_POLL / 2;
         let problem = match advice::next_step(&agent) {
             Some(_) => format!("{}; the message stays queued", advice::status(&agent)),
             None if agent.state.is_finished() => advice::status(&agent),
-            None if has_read_it && is_last_look => {
+            None if ended_early && ended_early_before => {
                 format!(
                     "agent {name} read the message with `receive`, so it started no turn and has no result"
                 )
             }
             None => {
-                is_last_look = has_read_it;
+                ended_early_before = ended_early;
                 tokio::time::sleep(TURN_POLL).await;
                 continue;
             }
@@ -152,17 +152,19 @@ pub(super) async fn call(args: CallArgs, server: &Server, out: &CliOutput) -> Re
     };
     let request = keyed(routes::AgentCallCreate, &args.agent, args.key).exact_json(&body);
     let (mut call, mut answer) = server.fetch(request).await?;
-    let (mut knows_blocked, mut is_reported) = (true, false);
+    let (mut has_until_blocked, mut is_reported) = (true, false);
     while call.state == CallState::Waiting {
         if let Some(blocked) = call.blocked.as_ref().filter(|_| !is_reported) {
             report_blocked(&args.agent, "call", blocked, out);
         }
         is_reported = call.blocked.is_some();
         let poll = routes::AgentCallGet.at(&args.agent).at(&call.id);
-        let poll = poll.flag("until_blocked", knows_blocked && !is_reported);
+        let poll = poll.flag("until_blocked", has_until_blocked && !is_reported);
         match server.fetch(poll.waiting(LONG_POLL)).await {
             // An older server refuses the parameter.
-            Err(e) if knows_blocked && e.reason() == Some(Reason::Invalid) => knows_blocked = false,
+            Err(e) if has_until_blocked && e.reason() == Some(Reason::Invalid) => {
+                has_until_blocked = false
+            }
             fetched => (call, answer) = fetched?,
         }
     }

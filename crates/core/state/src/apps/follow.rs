@@ -12,17 +12,12 @@ use crate::decide::draft::ChangeBuilder;
 use crate::workloads::decide as workloads;
 use crate::{AppChange, AppRecord, State, WorkloadRecord};
 
-pub(super) fn app_led_by<'a>(state: &'a State, workload: &WorkloadRecord) -> Option<&'a AppRecord> {
-    state
-        .app_of(workload)
-        .filter(|app| app.name == workload.name)
-}
-
 impl State {
     /// The volumes of the present and former servers of the app that this workload leads, or led
     /// until it was deleted.
     pub(crate) fn server_volumes<'a>(&'a self, main: &'a WorkloadRecord) -> &'a BTreeSet<String> {
-        app_led_by(self, main).map_or(&main.server_volumes, |app| &app.server_volumes)
+        self.app_led_by(main)
+            .map_or(&main.server_volumes, |app| &app.server_volumes)
     }
 }
 
@@ -49,6 +44,10 @@ pub(crate) fn applied(
     if !spec.instance.labels.contains_key(APP_ORIGIN_LABEL) {
         return remove(d, app);
     }
+    let image = spec.instance.written_image();
+    if image != before.instance.written_image() {
+        check_workers_run(state, app, image)?;
+    }
     let own = BTreeSet::from_iter(
         state
             .app_workloads(app)
@@ -65,6 +64,23 @@ pub(crate) fn applied(
         store(d, new);
     }
     Ok(())
+}
+
+/// Refuses an image that only the main workload would get. An older `prismctl deploy` applies only
+/// that workload, and would report success.
+fn check_workers_run(state: &State, app: &AppRecord, image: Option<&str>) -> Result<(), Rejection> {
+    let has_other_code = |it: &&WorkloadRecord| {
+        let spec = state.workload_spec(it.id).filter(|_| it.name != app.name);
+        spec.is_some_and(|spec| spec.runs_app_code() && spec.written_image() != image)
+    };
+    let mut members = state.app_workloads(app).into_iter();
+    members.find(has_other_code).map_or(Ok(()), |worker| {
+        let message = format!(
+            "the new image would not reach workload {} of app {}; change the app's code with `prismctl deploy`, and upgrade prismctl first if it is older than the server",
+            worker.name, app.name
+        );
+        Err(Rejection::new(Reason::Conflict, message))
+    })
 }
 
 /// Updates a stated replica count, which the next deploy would otherwise restore.
@@ -97,7 +113,9 @@ fn set_replicas(app: &mut AppRecord, workload: &WorkloadRecord, replicas: u32) {
 /// Removes the retired workloads, once the revision that does without them has completed its rollout.
 pub(crate) fn completed(d: &mut ChangeBuilder<'_>, main: &WorkloadRecord) -> Result<(), Rejection> {
     let state = d.state;
-    let Some(app) = app_led_by(state, main).filter(|it| it.retired_until == Some(main.revision))
+    let Some(app) = state
+        .app_led_by(main)
+        .filter(|it| it.retired_until == Some(main.revision))
     else {
         return Ok(());
     };

@@ -126,6 +126,12 @@ impl State {
         named.find(has_it)
     }
 
+    /// The stored app whose main workload this is.
+    pub fn app_led_by(&self, workload: &WorkloadRecord) -> Option<&AppRecord> {
+        self.app_of(workload)
+            .filter(|app| app.name == workload.name)
+    }
+
     /// The app of this name. For a workload that an earlier release deployed, the record is derived.
     ///
     /// # Errors
@@ -187,10 +193,7 @@ impl State {
 
     /// The workloads that a request to delete this one removes: all of its app's, if it is the main one.
     pub fn deleted_with<'a>(&'a self, workload: &'a WorkloadRecord) -> Vec<&'a WorkloadRecord> {
-        match self
-            .app_of(workload)
-            .filter(|app| app.name == workload.name)
-        {
+        match self.app_led_by(workload) {
             Some(app) => self.app_workloads(app),
             None => vec![workload],
         }

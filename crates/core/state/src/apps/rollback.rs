@@ -4,7 +4,6 @@ use prism_spec::{APP_ORIGIN_LABEL, AppSettings};
 use prism_types::{Reason, Rejection};
 
 use super::decide::store;
-use super::follow::app_led_by;
 use crate::decide::draft::ChangeBuilder;
 use crate::workloads::decide as workloads;
 use crate::{AppRecord, DataFormat, RevisionRecord, State, WorkloadChange, WorkloadRecord};
@@ -80,7 +79,7 @@ impl State {
             let spec = self.workload_spec(it.id);
             it.id != main.id && spec.is_some_and(|spec| spec.labels.contains_key(APP_ORIGIN_LABEL))
         };
-        let members = app_led_by(self, main).map(|app| self.app_workloads(app));
+        let members = self.app_led_by(main).map(|app| self.app_workloads(app));
         let matching = |process: &WorkloadRecord| {
             let revisions = self.revisions_of(process.id);
             let same_code =

@@ -174,6 +174,39 @@ async fn direct_changes_to_the_main_workload_survive_the_next_deploy() {
 }
 
 #[tokio::test]
+async fn the_main_workload_gets_no_image_that_its_workers_would_lack() {
+    let client = TestClient::admin().await;
+    for (image, processes, status) in [
+        ("web:1", json!({}), 200),
+        ("web:2", json!({"worker": "work"}), 409),
+    ] {
+        client
+            .change_app(json!({"release": {"image": image, "processes": processes}}))
+            .await;
+        let mut spec = client.json("workloads/web").await["spec"].clone();
+        spec["image"] = json!("web:other");
+        let response = client.send(Request::put(WEB, spec.to_string())).await;
+        assert_eq!(response.status, status);
+    }
+}
+
+#[tokio::test]
+async fn a_change_of_settings_during_a_rollout_keeps_the_new_code() {
+    let client = TestClient::admin().await;
+    client
+        .change_app(json!({"release": release("web:1")}))
+        .await;
+    let never_ready = json!({"release": release("web:2"), "settings": {"depends_on": ["missing"]}});
+    client.put_app(never_ready).await.ok();
+    client
+        .change_app(json!({"settings": {"depends_on": null}}))
+        .await;
+    for name in ["web", "web-worker"] {
+        assert_eq!(client.image_of(name).await, "web:2");
+    }
+}
+
+#[tokio::test]
 async fn an_add_on_keeps_its_password_and_image_through_deploys() {
     let client = TestClient::admin().await;
     let body =

@@ -18,8 +18,7 @@ pub(crate) async fn restore_processes(
     main: WorkloadId,
 ) -> Vec<String> {
     let find = |s: &State| {
-        let workload = s.workload(main)?;
-        let record = s.app_of(workload).filter(|it| it.name == workload.name)?;
+        let record = s.app_led_by(s.workload(main)?)?;
         Some(StackKey {
             namespace: record.namespace.clone(),
             name: record.name.clone(),
@@ -67,9 +66,7 @@ pub(crate) fn rollback_warnings(
     workload: &WorkloadRecord,
     target: &RevisionRecord,
 ) -> Vec<String> {
-    let is_main = state
-        .app_of(workload)
-        .is_some_and(|app| app.name == workload.name);
+    let is_main = state.app_led_by(workload).is_some();
     let Some(current) = state.workload_spec(workload.id).filter(|_| is_main) else {
         return Vec::new();
     };

@@ -47,13 +47,12 @@ pub struct WorkloadSpec {
 /// Returns the line and field of the first problem.
 pub fn parse_workload_draft(name: &str, bytes: &[u8]) -> Result<WorkloadDraft, SpecError> {
     document::with_file(name, bytes, |top| {
-        match top.get("spec") {
-        _ if !view::is_view(top) => decode::workload(top, &BTreeSet::new()),
-        Some(spec) => decode::workload(&spec, &BTreeSet::new()),
-        None => Err(top.error(
-            "this output has no `spec`; run `prismctl workload get` with a token that can submit work",
-        )),
-    }
+        if !view::is_view(top) {
+            return decode::workload(top, &BTreeSet::new());
+        }
+        let message = "this output has no `spec`; run `prismctl workload get` with a token that can submit work";
+        let spec = top.get("spec").ok_or_else(|| top.error(message))?;
+        decode::workload(&spec, &BTreeSet::new())
     })
 }
 

@@ -2,6 +2,8 @@
 
 use clap::Subcommand;
 use prism_api::{AppView, routes};
+use prism_spec::AppSettings;
+use prism_types::Fault;
 use serde_json::{Map, Value};
 
 use crate::exit::{CliResult, Exit, Failure};
@@ -73,14 +75,16 @@ pub async fn run(command: AppCommand, server: &Server, out: &CliOutput) -> CliRe
     Ok(Exit::Ok)
 }
 
+/// The app's settings. The server hides them from viewers.
+pub(crate) fn settings_of(app: &AppView) -> Result<AppSettings, Failure> {
+    app.settings.clone().map(AppSettings::of).ok_or_else(|| {
+        let message = format!("app {} has settings that you may not read", app.name);
+        Failure::failed(Fault::Usage, message).next("prismctl whoami")
+    })
+}
+
 fn print_file(app: &AppView, out: &CliOutput) -> Result<(), Failure> {
-    let Some(Value::Object(settings)) = app.settings.clone() else {
-        return Err(Failure::internal(format!(
-            "app {} has settings that you may not read",
-            app.name
-        ))
-        .next("prismctl whoami"));
-    };
+    let AppSettings(settings) = settings_of(app)?;
     out.restrict_stdout_file();
     let name = ("app".to_owned(), Value::from(app.name.as_str()));
     let file = Value::Object(Map::from_iter([name].into_iter().chain(settings)));
@@ -151,7 +155,7 @@ fn details(app: &AppView) -> Table {
             ),
         ]);
     }
-    let settings = prism_spec::AppSettings::of(app.settings.clone().unwrap_or_default());
+    let settings = AppSettings::of(app.settings.clone().unwrap_or_default());
     for (path, value) in settings.leaves() {
         table.row_wrapped([
             path,

@@ -81,7 +81,7 @@ route shop --with postgres=debian-postgres
 same "$url" $site
 (for _ in $(seq 10000); do
     [ ! -e done ] || break
-    curl --silent --insecure --max-time 60 --request POST --output /dev/null --write-out '%{http_code}\n' $site/order || true
+    curl --silent --insecure --max-time 60 --request POST --output /dev/null --write-out '%{http_code}\n' $site/order || echo "curl exited with $?"
     sleep 0.05
 done > statuses) & customer=$!
 runs one

@@ -6,7 +6,7 @@ use prism_spec::AppSettings;
 use prism_types::Name;
 
 use super::DeployArgs;
-use super::change::{AppChange, check_support, version_for};
+use super::change::{AppUpdate, check_support, version_for};
 use super::flags::SettingsPatch;
 use super::source::SourceBuild;
 use super::target::{DeployTarget, repository_url};
@@ -136,7 +136,7 @@ pub(super) async fn deploy(
             target.name
         ));
     }
-    let change = AppChange {
+    let change = AppUpdate {
         name: &target.name,
         time_limit: args.time_limit,
         loss: args.loss,

@@ -15,13 +15,13 @@ use crate::verb::{stack, workload};
 /// Time for the server to resolve the images of add-ons.
 const RESOLVE_WAIT: Duration = Duration::from_secs(30);
 
-pub(super) struct AppChange<'a> {
+pub(super) struct AppUpdate<'a> {
     pub(super) name: &'a Name,
     pub(super) time_limit: Option<Millis>,
     pub(super) loss: DataLossArgs,
 }
 
-impl AppChange<'_> {
+impl AppUpdate<'_> {
     pub(super) async fn send(
         &self,
         body: &AppBody,

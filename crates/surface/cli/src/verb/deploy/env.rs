@@ -3,16 +3,17 @@
 use clap::{Args, Subcommand};
 use prism_api::{AppBody, AppView, routes};
 use prism_spec::AppSettings;
-use prism_types::{Fault, Millis, Name, Reason, parse_duration};
+use prism_types::{Millis, Name, Reason, parse_duration};
 use serde_json::{Value, json};
 
 use super::args::VariableArgs;
-use super::change::{AppChange, version_for};
+use super::change::{AppUpdate, version_for};
 use super::flags::SettingsPatch;
 use crate::exit::{CliResult, Exit, Failure};
 use crate::impact::DataLossArgs;
 use crate::output::{CliOutput, Column, Format, Table};
 use crate::server::Server;
+use crate::verb::app::settings_of;
 
 /// The subcommands of `env`.
 #[derive(Subcommand, Debug)]
@@ -106,7 +107,7 @@ pub async fn run(command: EnvCommand, server: &Server, out: &CliOutput) -> CliRe
     };
     body.version = version_for(&body, Some(&view));
     let (change, steps) = (
-        AppChange {
+        AppUpdate {
             name: &args.app,
             time_limit: args.time_limit,
             loss: args.loss,
@@ -142,14 +143,7 @@ async fn find(name: &Name, server: &Server) -> Result<(AppSettings, AppView), Fa
             }
             _ => e,
         })?;
-    let settings = view.settings.clone().ok_or_else(|| {
-        Failure::failed(
-            Fault::Usage,
-            format!("app {name} has settings that you may not read"),
-        )
-        .next("prismctl whoami")
-    })?;
-    Ok((AppSettings::of(settings), view))
+    Ok((settings_of(&view)?, view))
 }
 
 async fn list(name: &Name, server: &Server, out: &CliOutput) -> CliResult {

@@ -16,6 +16,7 @@ use crate::image_build::find_dockerfile;
 use crate::output::text::quoted;
 use crate::server::Server;
 use crate::spec_file;
+use crate::verb::app::settings_of;
 use crate::verb::workload::file::select_namespace;
 
 /// A `prism.yaml`, which may also be a plain workload file.
@@ -156,19 +157,17 @@ impl DeployTarget {
             }
             view => view?,
         };
-        let refuse = |why: &str| Failure::failed(Fault::Usage, format!("workload {name} {why}"));
         if self.is_inferred && view.origin != self.origin {
             let source = if view.git.is_some() {
                 "a Git repository"
             } else {
                 "another directory"
             };
-            return Err(refuse(&format!("was deployed from {source}"))
+            let message = format!("workload {name} was deployed from {source}");
+            return Err(Failure::failed(Fault::Usage, message)
                 .next(format!("to replace it, pass --name {name}")));
         }
-        if view.settings.is_none() {
-            return Err(refuse("has settings that you may not read").next("prismctl whoami"));
-        }
+        settings_of(&view)?;
         self.current = Some(view);
         Ok(())
     }

@@ -175,13 +175,13 @@ impl WebEndpoint {
         connector.over(stream, &self.host).await.ok()
     }
 
-    async fn answer(&self, limit: Millis) -> Result<Option<u16>, String> {
+    async fn answer(&self, limit: Millis) -> io::Result<Option<u16>> {
         let (since, limit) = (Instant::now(), Duration::from_millis(limit.0));
-        let (mut why, mut attempts) = ("no response".to_owned(), 0);
+        let (mut why, mut attempts) = (io::Error::other("no response"), 0);
         while let Some(left) = limit.checked_sub(since.elapsed()) {
             match tokio::time::timeout(left, self.probe()).await {
                 Ok(Ok(status)) => return Ok(status),
-                Ok(Err(error)) => why = error.to_string(),
+                Ok(Err(error)) => why = error,
                 Err(_) => break,
             }
             tokio::time::sleep(RETRY.delay(attempts)).await;
@@ -241,7 +241,7 @@ pub(super) async fn wait(
                 return Ok(Some(url));
             }
             Err(why) if endpoint.expects_http => {
-                return Err(silent(&why).next(format!(
+                return Err(silent(&why.to_string()).next(format!(
                     "check the program's port in: prismctl logs workload/{name}"
                 )));
             }

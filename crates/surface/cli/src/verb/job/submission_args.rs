@@ -68,7 +68,7 @@ pub struct SubmissionArgs {
     /// Container image to run in [default: host]
     #[arg(long)]
     image: Option<String>,
-    /// Isolation mode; `microvm` gives each task its own kernel; `none` exposes the host's files and network, and needs --allow-plain on a server [default: sandbox]
+    /// Isolation mode; `microvm` gives each task its own kernel; `none` exposes the host's files and network, and needs the right `unsandboxed` on a server [default: sandbox]
     #[arg(long, value_parser = ["sandbox", "microvm", "none"])]
     isolation: Option<String>,
     /// CPUs per task, such as 2 or 500m

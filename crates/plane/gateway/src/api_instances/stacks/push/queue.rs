@@ -20,7 +20,7 @@ use crate::handler::api_error::ApiResult;
 use crate::handler::api_request::ApiRequest;
 use crate::middleware::{auth, pipeline};
 
-/// Seconds before each further attempt after a temporary error. Senders do not deliver again.
+/// A push is repeated after a temporary error, because its sender does not deliver it again.
 const RETRY_BACKOFF: Backoff = Backoff::from_millis(1_000, 180_000).with_factor(4);
 const RETRY_TIME: Duration = Duration::from_secs(300);
 

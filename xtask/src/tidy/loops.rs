@@ -20,12 +20,17 @@ const WAITS: &[&str] = &[
 const EXITS: &[&str] = &["return", "break", "?"];
 const SHUTDOWN: &[&str] = &["stop.cancelled()", "until_cancelled"];
 const WARNINGS: &[&str] = &["warn!", "error!"];
+/// The rounds of a `LoopRunner`, and the accept of an `AcceptRetry`.
+const ROUNDS: &[&str] = &[
+    ".round(",
+    ".round_blocking(",
+    ".round_checking(",
+    ".round_infallible(",
+    "retry.next(",
+];
 
 /// The loops that run no rounds, as `PATH:FUNCTION`, each with the way that its failures show.
 const EXCEPTIONS: &[&str] = &[
-    // These accept through `AcceptRetry`. Their timeout belongs to one connection.
-    "crates/engine/telemetry/src/listener.rs:serve_worker_metrics",
-    "crates/plane/cluster/src/bootstrap/polling.rs:serve",
     // These pump one connection or listener. A failure resets the connection or drops a datagram.
     "crates/engine/proxy/src/tcp/mod.rs:serve",
     "crates/engine/proxy/src/udp/mod.rs:serve",
@@ -48,6 +53,7 @@ const EXCEPTIONS: &[&str] = &[
     "crates/engine/proxy/src/threads.rs:start_thread",
     "crates/plane/gateway/src/api_instances/running_work.rs:keep_awake",
     "crates/plane/transport/src/relay.rs:send_pings",
+    // This event loop must not continue after a panic. Its failed writes raise a condition.
     "crates/plane/worker/src/instances/executor.rs:run",
     // These keep a connection or lease. Its loss shows as an unhealthy driver, an offline node, an
     // unreachable peer or a change of leader.
@@ -64,7 +70,6 @@ const EXCEPTIONS: &[&str] = &[
     "crates/plane/daemon/src/introduction.rs:announce",
     "crates/plane/daemon/src/introduction.rs:retry_until_registered",
     "crates/plane/daemon/src/leadership.rs:wait_elected",
-    "crates/plane/daemon/src/removed_server.rs:watch",
     // These repeat a best-effort nudge inside a guest or its shim, where nothing collects conditions.
     "crates/driver/guest/src/thrashing.rs:watch",
     "crates/driver/shim/src/full_vm.rs:shut_down",
@@ -121,7 +126,7 @@ fn unreported_loops(text: &str) -> Vec<(usize, &str)> {
         let body = String::from_iter(body.filter(is_code)).replace(".round()", "");
         let has = |patterns: &[&str]| patterns.iter().any(|pattern| body.contains(pattern));
         let is_endless = !is_while && !has(EXITS) || has(SHUTDOWN);
-        if has(WAITS) && (is_endless || has(WARNINGS)) && !body.contains(".round") {
+        if has(WAITS) && (is_endless || has(WARNINGS)) && !has(ROUNDS) {
             found.push((index + 1, function));
         }
     }
@@ -143,6 +148,8 @@ mod tests {
             ),
             ("sleep(PAUSE).await; if done { return; }", false),
             ("runner.pause().await; runner.round(work()).await;", false),
+            ("sleep(PAUSE).await; link.round_trip();", true),
+            ("retry.next(accept).await; timeout(LIMIT, serve());", false),
             ("serve(inbox.recv().await);", false),
         ] {
             let text = format!("async fn watch() {{\n    loop {{\n        {body}\n    }}\n}}");

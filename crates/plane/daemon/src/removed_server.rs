@@ -4,9 +4,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use prism_background::LoopRunner;
 use prism_cluster::ClusterListener;
 use prism_control::{ControlError, LeaderState, LeaderWatch};
 use prism_raft::RaftStore;
+use prism_types::ConditionKind;
 use tokio_util::sync::CancellationToken;
 
 use crate::peer_dialer::PeerDialer;
@@ -60,16 +62,19 @@ pub(crate) async fn watch(
     peer_dialer: PeerDialer,
     stop: CancellationToken,
 ) -> ControlError {
+    let key = ConditionKind::NodeMaintenance.of("removal check");
+    let mut runner = LoopRunner::on_node(key).every(QUERY_INTERVAL);
     loop {
         tokio::select! {
-            () = tokio::time::sleep(QUERY_INTERVAL) => {}
+            () = runner.pause() => {}
             () = stop.cancelled() => std::future::pending().await,
         }
         let Some(listener) = peer_dialer.listener() else {
             continue;
         };
         let targets = servers_to_query(&store, &leader_watch.current(), &peer_dialer);
-        if let Err(why) = crate::peer_dialer::announce_to_leader(&listener, targets).await {
+        let query = crate::peer_dialer::announce_to_leader(&listener, targets);
+        if let Some(Err(why)) = runner.round_infallible(query).await {
             return ControlError::Removed(why);
         }
     }

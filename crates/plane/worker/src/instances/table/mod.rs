@@ -12,9 +12,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::{Mutex, MutexGuard};
+use prism_background::node_conditions;
 use prism_lifecycle::SavedInstance;
 use prism_spec::{InstanceSpec, SandboxSpec};
-use prism_types::InstanceId;
+use prism_types::{ConditionKind, InstanceId};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
@@ -234,12 +235,14 @@ impl InstanceTable {
                 break;
             }
         }
+        let key = |subject| ConditionKind::NodeMaintenance.of(subject);
+        let saved = state.unsaved.values().next().map_or(Ok(()), Err);
+        node_conditions().report(key("saving instance records"), &saved);
         if std::mem::take(&mut state.unsynced) {
             let file = state.journal.file();
             prism_spawn::blocking(move || {
-                if let Err(e) = file.and_then(|file| file.sync_data()) {
-                    tracing::warn!(error = %e, "could not sync the instance records to disk");
-                }
+                let synced = file.and_then(|file| file.sync_data());
+                node_conditions().report(key("syncing instance records"), &synced);
             });
         }
     }

@@ -13,8 +13,7 @@ says ' damaged$' volume backups data
 soon says backup_damaged prismctl info
 
 first=$(backup_ids); volume backup data
-is_healed() { ! volume backups data | grep -q damaged; }
-soon is_healed
+soon lacks damaged volume backups data
 volume restore data --backup "$first" --as copy
 volume export copy - | tar -xO | cmp - rows
 

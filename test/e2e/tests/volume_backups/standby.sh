@@ -20,12 +20,12 @@ wl start db2; wait $waiting; is_synchronous db1
 wl exec db2 -- sh -c 'seq 1000000 | sed "s/.*/INSERT INTO orders VALUES (&); SELECT &;/; s/; /;\n/" |
     psql -qAt -h db1 -v ON_ERROR_STOP=1' > confirmed & client=$!
 soon grep -x 500 confirmed
-crash w1
-for process in /proc/[0-9]*; do
-    [ ! "$process/cwd" -ef "$(directory w1 db1-data)/pg" ] || kill -9 "${process#/proc/}" || true
-done
+crash w1; pgdata=$(directory w1 db1-data)/pg; primary=()
+for process in /proc/[0-9]*; do [ ! "$process/cwd" -ef "$pgdata" ] || primary+=("${process#/proc/}"); done
+# This fails unless it kills at least one process.
+kill -9 "${primary[@]}"
 prismd end --data-dir=w1/data; rm -rf w1
-wait $client || true; last=$(tail -n 1 confirmed)
+wait $client && exit 1; last=$(tail -n 1 confirmed)
 
 guide 'Promote the standby'
 same "$(sql db2 "SELECT count(*) FROM orders WHERE id <= $last")" $((last + 1))

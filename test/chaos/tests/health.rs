@@ -1,7 +1,7 @@
 //! Plants problems in the API's views, and expects each to need its own condition.
 
 use prism_api::ConditionView;
-use prism_chaos::health::{ClusterView, Problem};
+use prism_chaos::health::{ClusterView, UnhealedProblem};
 use prism_types::ConditionKind::{
     self, BackupDamaged, BackupFailed, BackupOverdue, BackupRepository, ServerReplication,
     VolumeRolledBack, VolumeUnavailable,
@@ -21,7 +21,7 @@ fn condition(kind: ConditionKind, subject: &str) -> ConditionView {
 
 #[test]
 fn only_a_condition_of_the_same_kind_and_subject_names_a_problem() {
-    let problem = Problem::new(BackupRepository, "main");
+    let problem = UnhealedProblem::new(BackupRepository, "main");
     assert!(problem.is_named_by(&[condition(BackupRepository, "main")]));
     assert!(problem.is_named_by(&[condition(BackupRepository, "main/cluster")]));
     assert!(!problem.is_named_by(&[
@@ -56,7 +56,8 @@ fn a_server_must_vote_and_have_the_whole_log() {
         ],
         ..ClusterView::default()
     };
-    let expected = ["lagging", "silent", "learner"].map(|it| Problem::new(ServerReplication, it));
+    let expected =
+        ["lagging", "silent", "learner"].map(|it| UnhealedProblem::new(ServerReplication, it));
     assert_eq!(cluster.problems(), expected);
 }
 
@@ -101,8 +102,8 @@ fn damaged_backups_and_repositories_are_problems() {
         ..ClusterView::default()
     };
     let expected = [
-        Problem::new(BackupDamaged, "v"),
-        Problem::new(BackupRepository, "main"),
+        UnhealedProblem::new(BackupDamaged, "v"),
+        UnhealedProblem::new(BackupRepository, "main"),
     ];
     assert_eq!(cluster.problems(), expected);
 }

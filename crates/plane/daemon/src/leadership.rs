@@ -92,7 +92,7 @@ async fn wait_elected(
                     opened = store_backend.acquire_leadership() => opened,
                     () = stop.cancelled() => return Ok(None),
                 };
-                let why = match opened {
+                let cause = match opened {
                     Ok(acquired) => {
                         tracing::info!(
                             term = store_backend.store().status().fence.0,
@@ -100,16 +100,11 @@ async fn wait_elected(
                         );
                         return Ok(Some(acquired));
                     }
-                    Err(ControlError::Store(why)) if is_leadership_loss(&why) => {
-                        ControlError::Store(why)
-                    }
+                    Err(ControlError::Store(cause)) if is_leadership_loss(&cause) => cause,
                     Err(why) => return Err(why),
                 };
                 // The advice in `ControlError::Store` is for a store that has failed for good.
-                let message = match &why {
-                    ControlError::Store(cause) => cause.to_string(),
-                    other => other.to_string(),
-                };
+                let (message, why) = (cause.to_string(), ControlError::Store(cause));
                 if message != last_error {
                     tracing::info!(
                         why = message,

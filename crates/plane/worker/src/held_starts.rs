@@ -1,6 +1,6 @@
-//! Reports the starts that wait for a leader, and lets an operator on the node force them.
+//! Reports the starts that wait for a leader or a repository, and lets an operator on the node force them.
 //!
-//! No server can be asked during such a wait, so the daemon and `prismd force-start` use files:
+//! There may be no server to ask during such a wait, so the daemon and `prismd force-start` use files:
 //! `held-starts/ID` describes a start, and `held-starts/ID.forced` releases it.
 
 use std::collections::BTreeMap;
@@ -31,6 +31,8 @@ pub struct HeldStart {
     pub has_automatic_recovery: bool,
     /// Whether it also needs secrets from a server, so that forcing it would not help.
     pub needs_secrets: bool,
+    /// Whether the node has a leader, which has yet to list the data's repository.
+    pub awaits_repository: bool,
 }
 
 impl fmt::Display for HeldStart {
@@ -52,6 +54,17 @@ impl HeldStart {
             name: name.map_or_else(|| record.id.to_string(), ToString::to_string),
             has_automatic_recovery,
             needs_secrets,
+            awaits_repository: false,
+        }
+    }
+
+    /// With a leader, the node can fetch secrets, and no data is recovered elsewhere.
+    pub(crate) fn awaiting_repository(self) -> Self {
+        Self {
+            has_automatic_recovery: false,
+            needs_secrets: false,
+            awaits_repository: true,
+            ..self
         }
     }
 
@@ -66,7 +79,7 @@ impl HeldStart {
         all
     }
 
-    /// Asks the worker in `data_dir` to start the instance without a leader.
+    /// Asks the worker in `data_dir` to start the instance without waiting.
     ///
     /// # Errors
     /// Fails if the request cannot be written.
@@ -86,16 +99,20 @@ impl HeldStart {
         let advice = match all.iter().all(|it| it.needs_secrets) {
             true => "its secrets also need a server, so restore contact with one".to_owned(),
             false => format!(
-                "to start it without a leader, run: prismd force-start --data-dir={}",
+                "to start it without waiting, run: prismd force-start --data-dir={}",
                 node_dir.display()
             ),
         };
-        (!names.is_empty()).then(|| {
-            format!(
-                "not starting {} until this node reaches a leader, because the data has backups and may have been recovered on another node; {advice}",
-                names.join(", ")
-            )
-        })
+        let reason = match all.iter().all(|it| it.awaits_repository) {
+            true => {
+                "the leader has listed its backup repository, because the data may be older than its latest backup"
+            }
+            false => {
+                "this node reaches a leader, because the data has backups and may have been recovered on another node"
+            }
+        };
+        let names = names.join(", ");
+        (!names.is_empty()).then(|| format!("not starting {names} until {reason}; {advice}"))
     }
 
     fn file(&self, data_dir: &Path) -> PathBuf {
@@ -127,7 +144,7 @@ impl HeldStarts {
             tracing::warn!(instance = %start.id, "{reason}");
         }
         self.update(config, start.id, Some(start.clone()));
-        let _listed = Listing {
+        let _listed = HeldStartGuard {
             held: self,
             config,
             start: &start,
@@ -138,7 +155,7 @@ impl HeldStarts {
             is_saved = is_saved || save(&file, &start).is_ok();
             tokio::time::sleep(POLL_INTERVAL).await;
         }
-        tracing::warn!(instance = %start.id, "starting {start} without a leader, as requested with prismd force-start");
+        tracing::warn!(instance = %start.id, "starting {start} without waiting, as requested with prismd force-start");
     }
 
     fn update(&self, config: &Config, id: InstanceId, start: Option<HeldStart>) {
@@ -164,13 +181,13 @@ fn save(file: &Path, start: &HeldStart) -> io::Result<()> {
 }
 
 /// Withdraws the report of a start when its wait ends.
-struct Listing<'a> {
+struct HeldStartGuard<'a> {
     held: &'a HeldStarts,
     config: &'a Config,
     start: &'a HeldStart,
 }
 
-impl Drop for Listing<'_> {
+impl Drop for HeldStartGuard<'_> {
     fn drop(&mut self) {
         let data_dir = &self.config.data_dir;
         for path in [self.start.file(data_dir), self.start.marker(data_dir)] {

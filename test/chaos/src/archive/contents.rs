@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use prism_e2e::chaos::Random;
 
 /// The contents of files, by name.
-pub type Files = BTreeMap<String, String>;
+pub type FileContents = BTreeMap<String, String>;
 
 const SHARED_BYTES: usize = 1 << 20;
 const OWN_BYTES: usize = 32 << 10;
@@ -17,8 +17,8 @@ fn noise(seed: u64, bytes: usize) -> String {
 }
 
 /// All versions share one file, so that a new backup refers to the data of earlier ones.
-pub fn files_of(version: u64) -> Files {
-    Files::from([
+pub fn files_of(version: u64) -> FileContents {
+    FileContents::from([
         ("version".to_owned(), version.to_string()),
         ("own".to_owned(), noise(version, OWN_BYTES)),
         ("shared".to_owned(), noise(u64::MAX, SHARED_BYTES)),
@@ -26,7 +26,7 @@ pub fn files_of(version: u64) -> Files {
 }
 
 /// The version that has exactly these files, if there is one.
-pub fn version_of(files: &Files) -> Option<u64> {
+pub fn version_of(files: &FileContents) -> Option<u64> {
     let version = files.get("version")?.parse().ok()?;
     (*files == files_of(version)).then_some(version)
 }

@@ -19,7 +19,7 @@ use crate::soak::SoakLoad;
 const SECTOR_BYTES: usize = 512;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Target {
+enum DamagedFile {
     /// The pack that every backup needs.
     SharedPack,
     /// A pack of a recent backup.
@@ -29,24 +29,24 @@ enum Target {
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Damage {
+enum DamageKind {
     BadSector,
     Truncated,
     Deleted,
 }
 
-const CASES: [(Target, Damage); 8] = [
-    (Target::SharedPack, Damage::BadSector),
-    (Target::SharedPack, Damage::Truncated),
-    (Target::SharedPack, Damage::Deleted),
-    (Target::NewPack, Damage::BadSector),
-    (Target::NewPack, Damage::Truncated),
-    (Target::NewPack, Damage::Deleted),
-    (Target::Index, Damage::BadSector),
-    (Target::Snapshot, Damage::BadSector),
+const CASES: [(DamagedFile, DamageKind); 8] = [
+    (DamagedFile::SharedPack, DamageKind::BadSector),
+    (DamagedFile::SharedPack, DamageKind::Truncated),
+    (DamagedFile::SharedPack, DamageKind::Deleted),
+    (DamagedFile::NewPack, DamageKind::BadSector),
+    (DamagedFile::NewPack, DamageKind::Truncated),
+    (DamagedFile::NewPack, DamageKind::Deleted),
+    (DamagedFile::Index, DamageKind::BadSector),
+    (DamagedFile::Snapshot, DamageKind::BadSector),
 ];
 
-impl Target {
+impl DamagedFile {
     const fn directory(self) -> &'static str {
         match self {
             Self::SharedPack | Self::NewPack => "data",
@@ -56,7 +56,7 @@ impl Target {
     }
 }
 
-impl Damage {
+impl DamageKind {
     /// Damages the file, and returns its earlier content.
     fn apply(self, file: &Path, random: &mut Random) -> Result<Vec<u8>> {
         let intact = fs::read(file)?;
@@ -104,7 +104,7 @@ pub fn damage_repository(
         archive.back_up_next_version()?,
     ];
     let mut files = Vec::from_iter(stored_files(&directory));
-    if target == Target::SharedPack {
+    if target == DamagedFile::SharedPack {
         let size = |file: &PathBuf| fs::metadata(file).map_or(0, |it| it.len());
         files = Vec::from_iter(files.into_iter().max_by_key(size));
     } else {
@@ -119,7 +119,7 @@ pub fn damage_repository(
     let marked = check_detection(site, archive, file, &known, is_restore_first)
         .with_context(|| format!("{description}: {}", file.display()))?;
     // Prism replaces damaged packs by itself, but no other files.
-    if matches!(target, Target::Index | Target::Snapshot) && file.exists() {
+    if matches!(target, DamagedFile::Index | DamagedFile::Snapshot) && file.exists() {
         fs::write(file, intact)?;
     }
     remove_damaged_backups(archive).with_context(|| description.clone())?;

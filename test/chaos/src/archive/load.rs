@@ -11,7 +11,7 @@ use prism_client::ClientError;
 use prism_types::Reason;
 use serde_json::{Value, json};
 
-use super::{Files, RestoreOutcome, RestoreTrial, files_of, version_of};
+use super::{FileContents, RestoreOutcome, RestoreTrial, files_of, version_of};
 use crate::backups::REPOSITORY;
 use crate::cluster_client::{ClusterAccess, ClusterClient};
 use crate::operator::{Operator, eventually};
@@ -77,12 +77,12 @@ impl ArchiveLoad {
         Ok(version)
     }
 
-    fn read(&self) -> Result<Files> {
+    fn read(&self) -> Result<FileContents> {
         self.volume(&["export", VOLUME, "out.tar"])?;
         let directory = self.operator.place.work().join("out");
         fs::create_dir(&directory)?;
         self.tar(&["-xf", "out.tar", "-C", "out"])?;
-        let mut files = Files::new();
+        let mut files = FileContents::new();
         for entry in fs::read_dir(&directory)? {
             let entry = entry?;
             let content = String::from_utf8_lossy(&fs::read(entry.path())?).into_owned();

@@ -5,7 +5,7 @@ mod damage;
 mod load;
 mod trial;
 
-pub use contents::{Files, files_of, version_of};
+pub use contents::{FileContents, files_of, version_of};
 pub(crate) use damage::damage_repository;
 pub(crate) use load::{ArchiveLoad, KnownBackup, VOLUME};
 pub use trial::{BackupViolation, RestoreOutcome, RestoreTrial};

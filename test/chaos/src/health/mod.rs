@@ -9,7 +9,7 @@ use prism_types::ConditionKind;
 use crate::cluster_client::ClusterClient;
 use crate::operator::eventually;
 use crate::site::{StoreBackend, TestCluster};
-pub use problems::{ClusterView, Problem};
+pub use problems::{ClusterView, UnhealedProblem};
 
 fn conditions(client: &ClusterClient) -> Result<Vec<ConditionView>> {
     let info = client.call(routes::ClusterGet)?;
@@ -64,7 +64,8 @@ pub(crate) fn wait_for_condition(
     let client = ClusterClient::new(&site.access)?;
     eventually(&format!("one of {kinds:?} about {subject}"), || {
         let raised = conditions(&client)?;
-        let is_named = |kind: &ConditionKind| Problem::new(*kind, subject).is_named_by(&raised);
+        let is_named =
+            |kind: &ConditionKind| UnhealedProblem::new(*kind, subject).is_named_by(&raised);
         ensure!(kinds.iter().any(is_named), "conditions: {raised:?}");
         Ok(())
     })

@@ -18,16 +18,16 @@ pub struct ClusterView {
     pub repositories: Vec<RepositoryView>,
 }
 
-/// Something that has not healed.
+/// A node, server, volume, backup or repository that has not recovered from a fault.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Problem {
+pub struct UnhealedProblem {
     /// The kind of condition that must name it, or `None` if it must heal.
     pub kind: Option<ConditionKind>,
     /// The affected object.
     pub subject: String,
 }
 
-impl Problem {
+impl UnhealedProblem {
     /// A problem that may last while a condition of this kind names `subject`.
     pub fn new(kind: ConditionKind, subject: &str) -> Self {
         Self {
@@ -48,10 +48,10 @@ impl Problem {
 
 impl ClusterView {
     /// Lists everything that has not healed.
-    pub fn problems(&self) -> Vec<Problem> {
+    pub fn problems(&self) -> Vec<UnhealedProblem> {
         let mut found = Vec::new();
         if self.unresponsive_nodes > 0 {
-            found.push(Problem {
+            found.push(UnhealedProblem {
                 kind: None,
                 subject: format!("{} unresponsive nodes", self.unresponsive_nodes),
             });
@@ -60,20 +60,25 @@ impl ClusterView {
             if !server.voter || (!server.leader && server.behind != Some(0)) {
                 let name = server.name.as_ref().map(|it| it.as_str());
                 let name = name.unwrap_or(&server.address);
-                found.push(Problem::new(ConditionKind::ServerReplication, name));
+                found.push(UnhealedProblem::new(ConditionKind::ServerReplication, name));
             }
         }
         for volume in &self.volumes {
-            found.extend(volume_problems(volume).map(|kind| Problem::new(kind, &volume.name)));
+            found.extend(
+                volume_problems(volume).map(|kind| UnhealedProblem::new(kind, &volume.name)),
+            );
         }
         for backup in self.backups.iter().filter(|it| it.damaged == Some(true)) {
-            found.push(Problem::new(ConditionKind::BackupDamaged, &backup.volume));
+            found.push(UnhealedProblem::new(
+                ConditionKind::BackupDamaged,
+                &backup.volume,
+            ));
         }
         for repository in &self.repositories {
             let check = repository.check.as_ref();
             if check.is_some_and(|it| it.damaged_files > 0 || !it.problems.is_empty()) {
                 let name = repository.name.as_str();
-                found.push(Problem::new(ConditionKind::BackupRepository, name));
+                found.push(UnhealedProblem::new(ConditionKind::BackupRepository, name));
             }
         }
         found

@@ -7,10 +7,10 @@ use prism_protocol::InputPosition;
 
 const WRITERS_MAX: usize = 64;
 
-/// What to do with a chunk of input.
+/// Whether a chunk of input has already reached the program.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum InputVerdict {
-    /// Write it to the program.
+    /// The program has not received it.
     New,
     /// The program has it already.
     Duplicate,

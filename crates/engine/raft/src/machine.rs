@@ -12,6 +12,7 @@ use prism_store::{HistoryLimits, SharedTable};
 use crate::command::{ApplyResponse, Command};
 use crate::log::Log;
 use crate::raft::{LogId, Membership, SnapshotMeta, Types};
+use crate::revert_guard::TermStarts;
 use crate::snapshot::{Builder, SnapshotFile, Snapshots};
 
 /// The store's state and the last applied log entry.
@@ -19,6 +20,7 @@ pub struct StateMachine {
     pub(crate) table: Arc<SharedTable>,
     pub(crate) log: Log,
     pub(crate) snapshots: Arc<Snapshots>,
+    pub(crate) term_starts: Arc<TermStarts>,
     pub(crate) window: HistoryLimits,
     pub(crate) applied: Option<LogId>,
     pub(crate) membership: Membership,
@@ -66,6 +68,9 @@ impl RaftStateMachine<Types> for StateMachine {
                     ApplyResponse::None
                 }
             };
+            if self.applied.map(|it| it.leader_id) != Some(entry.log_id.leader_id) {
+                self.term_starts.record(entry.log_id);
+            }
             self.applied = Some(entry.log_id);
             if let Some(responder) = responder {
                 responder.send(response);

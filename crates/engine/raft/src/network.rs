@@ -237,6 +237,10 @@ impl PeerClient {
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
         let send_error =
             |why: io::Error| StreamingError::Unreachable(Unreachable::from_string(why));
+        for probe in self.network.guard.history_probes(vote) {
+            let request = RaftRequest::Append(probe);
+            self.send(&request).await.map_err(send_error)?;
+        }
         let mut file = tokio::fs::File::open(&file.0).await.map_err(send_error)?;
         let size = file.metadata().await.map_err(send_error)?.len();
         let mut offset = 0;

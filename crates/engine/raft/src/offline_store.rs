@@ -198,7 +198,9 @@ impl OfflineStore {
     pub fn recover(mut self, batch: Batch) -> BoxFuture<'static, Result<(), OpenError>> {
         Box::pin(async move {
             // Recovery gives up the committed entries that this server lacks.
-            let _usually_missing = std::fs::remove_file(self.path.join(disk::FLOOR_FILE));
+            for file in [disk::FLOOR_FILE, disk::TERMS_FILE] {
+                let _may_be_missing = std::fs::remove_file(self.path.join(file));
+            }
             let term = self.term() + 1;
             let leader = LeaderId::new(term, self.server);
             let fence = self.opened.machine.table.status(false).fence;

@@ -24,7 +24,7 @@ use crate::network::Network;
 use crate::peers::{PeerStream, RaftStatus};
 use crate::queue::{self, Job};
 use crate::raft::{self, Membership, Raft};
-use crate::revert_guard::RevertGuard;
+use crate::revert_guard::{RevertGuard, TermStarts};
 use crate::snapshot::{self, Snapshots};
 use crate::{Config, OpenError, cluster, serve};
 
@@ -82,11 +82,12 @@ pub async fn open_with(config: Config, sync: disk::SyncFn) -> Result<Arc<RaftSto
         machine,
     } = opened;
     let table = Arc::clone(&machine.table);
+    let term_starts = Arc::clone(&machine.term_starts);
     let network = Network {
         me: config.server,
         dial: config.dial.clone(),
         idle: Default::default(),
-        guard: Arc::new(RevertGuard::open(&config, log.clone())),
+        guard: Arc::new(RevertGuard::open(&config, log.clone(), term_starts)),
         errors: Arc::default(),
     };
     let raft = start(&config, network.clone(), log.clone(), machine)
@@ -152,6 +153,7 @@ impl OpenedStorage {
             table: SharedTable::new(table),
             log: log.clone(),
             snapshots: Arc::clone(&snapshots),
+            term_starts: Arc::new(TermStarts::open(&config.dir)),
             window: config.window,
             applied: last,
             membership,

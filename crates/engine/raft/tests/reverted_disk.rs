@@ -7,10 +7,14 @@ use openraft::impls::Vote;
 use openraft::raft::{AppendEntriesRequest, VoteRequest};
 use prism_raft::RaftStore;
 use prism_raft::internals::{LeaderId, LogId, RaftRequest, RaftResponse};
+use prism_store::{Batch, Store};
 
 use crate::servers::{
     TestCluster, has_key, put, wait_for_convergence, wait_for_leader, wait_until,
 };
+
+/// Enough to make the leader compact a log of 64 KiB several times.
+const LOG_FILLING_WRITES: usize = 200;
 
 fn copy_dir(from: &Path, to: &Path) {
     std::fs::create_dir(to).unwrap();
@@ -117,6 +121,26 @@ async fn a_server_with_the_only_copy_of_a_write_refuses_a_leader_without_it() {
         leader
             .peer_error("at-1")
             .is_some_and(|it| it.contains("snapshot"))
+    };
+    wait_until("the refusal", is_reported).await;
+    assert!(has_key(&holder, "late").await);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_server_with_the_only_copy_of_a_write_refuses_a_snapshot_without_it() {
+    let mut servers = stopped_with_one_copy().await;
+    servers.log_bytes = 64 << 10;
+    let stale = [servers.start(2).await, servers.start(3).await];
+    let (leader, leadership) = wait_for_leader(&stale).await;
+    for _ in 0..LOG_FILLING_WRITES {
+        let batch = Batch::new().put("filler", vec![0; 4 << 10]);
+        leader.commit(leadership.fence, batch).await.unwrap();
+    }
+    let holder = servers.start(1).await;
+    let is_reported = || {
+        leader
+            .peer_error("at-1")
+            .is_some_and(|it| it.contains("old disk snapshot"))
     };
     wait_until("the refusal", is_reported).await;
     assert!(has_key(&holder, "late").await);

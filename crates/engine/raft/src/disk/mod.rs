@@ -35,6 +35,7 @@ use prism_faults::{Id, id, point};
 use crate::{Config, OpenError};
 
 pub(crate) const FLOOR_FILE: &str = "floor";
+pub(crate) const TERMS_FILE: &str = "terms";
 
 /// The function that flushes a file to disk.
 pub(crate) type SyncFn = fn(&File) -> io::Result<()>;

@@ -8,11 +8,14 @@
 //! - Between its start and its first contact with an established leader, the server also requires
 //!   a log as new as that of every voter that it can reach.
 //!
-//! A server that holds the lost entries and returns too late refuses the new leader's log.
+//! A server that holds the lost entries and returns too late refuses the new leader's log, and its
+//! snapshots.
 
 mod commit_floor;
 mod peer_survey;
+mod term_starts;
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use openraft::raft::{AppendEntriesRequest, VoteRequest};
@@ -20,17 +23,19 @@ use tokio::sync::watch;
 
 use self::commit_floor::CommitFloor;
 use self::peer_survey::PeerSurvey;
+pub(crate) use self::term_starts::TermStarts;
 use crate::Config;
 use crate::log::Log;
 use crate::network::Network;
 use crate::peers::RaftStatus;
-use crate::raft::{LogId, Types};
+use crate::raft::{LogId, Types, Vote};
 
 #[derive(Debug)]
 pub(crate) struct RevertGuard {
     log: Log,
     floor: CommitFloor,
     survey: PeerSurvey,
+    term_starts: Arc<TermStarts>,
     /// Whether the floor covers everything that was committed before this process started.
     is_floor_current: AtomicBool,
     /// Whether a leader has replaced an entry that this server has committed.
@@ -38,11 +43,12 @@ pub(crate) struct RevertGuard {
 }
 
 impl RevertGuard {
-    pub(crate) fn open(config: &Config, log: Log) -> Self {
+    pub(crate) fn open(config: &Config, log: Log, term_starts: Arc<TermStarts>) -> Self {
         Self {
             log,
             floor: CommitFloor::open(&config.dir),
             survey: PeerSurvey::new(config.election_timeout_ms),
+            term_starts,
             is_floor_current: AtomicBool::new(false),
             has_diverged: AtomicBool::new(false),
         }
@@ -63,6 +69,20 @@ impl RevertGuard {
         if committed.leader_id == append.vote.leader_id {
             self.is_floor_current.store(true, Relaxed);
         }
+    }
+
+    /// Empty appends to send ahead of a snapshot, so that the receiver can check its history.
+    pub(crate) fn history_probes(&self, vote: Vote) -> Vec<AppendEntriesRequest<Types>> {
+        // This server may have been deposed since, and must not speak for its successor.
+        let is_own = |entry: &LogId| entry.leader_id <= vote.leader_id;
+        let leader_commit = self.log.committed().filter(is_own);
+        let starts = self.term_starts.list().into_iter().filter(is_own);
+        Vec::from_iter(starts.map(|start| AppendEntriesRequest {
+            vote,
+            prev_log_id: Some(start),
+            entries: Vec::new(),
+            leader_commit,
+        }))
     }
 
     /// The entry that the candidate lacks, if it must not be elected.
@@ -92,7 +112,16 @@ impl RevertGuard {
             .log
             .vote()
             .is_some_and(|it| it.leader_id > append.vote.leader_id);
-        let Some(committed) = self.log.committed().filter(|_| !is_deposed) else {
+        if is_deposed {
+            return;
+        }
+        // A server that catches up from a snapshot never applies the first entries of its terms.
+        if let Some(previous) = append.prev_log_id
+            && Some(previous) <= append.leader_commit
+        {
+            self.term_starts.record(previous);
+        }
+        let Some(committed) = self.log.committed() else {
             return;
         };
         let sent = append.entries.iter().map(|entry| entry.log_id);

@@ -61,6 +61,8 @@ pub(crate) async fn write(
         .await
         .unwrap_or_default();
     let part = (repository.clone(), record.namespace());
+    let is_safe = |state: &State| state.check_node_avoids_damage(node, &part);
+    service.control.read(is_safe).await?;
     let sources = describe(op, &part, node, sources).await?;
     let request = BackupRequest {
         cluster: cluster.to_string(),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use prism_types::{Millis, Name, TimeMs};
+use prism_types::{Millis, Name, NodeId, Reason, Rejection, TimeMs};
 use serde::{Deserialize, Serialize};
 
 use crate::{BackupRecord, DataFormat, RepositoryRecord, State};
@@ -100,6 +100,30 @@ impl State {
             .checks
             .iter()
             .filter(move |it| it.namespace.as_ref().is_none_or(exists))
+    }
+
+    /// Refuses a backup that could reuse damaged data, because its node is too old to know the marks.
+    pub fn check_node_avoids_damage(
+        &self,
+        id: NodeId,
+        (repository, namespace): &(Name, Option<Name>),
+    ) -> Result<(), Rejection> {
+        let mut checks = self
+            .repository(repository)
+            .into_iter()
+            .flat_map(|it| &it.checks);
+        let has_damage =
+            checks.any(|it| it.namespace == *namespace && it.findings.damaged_packs > 0);
+        let older = self.node(id).map(|it| it.record()).filter(|it| {
+            has_damage && DataFormat::from_reported(it.facts.data_format) < DataFormat::Turns
+        });
+        older.map_or(Ok(()), |node| {
+            let message = format!(
+                "repository {repository} has damaged data, which a backup from node {} could reuse; upgrade that node",
+                node.name
+            );
+            Err(Rejection::new(Reason::WrongState, message))
+        })
     }
 
     /// The backups in one part of a repository.

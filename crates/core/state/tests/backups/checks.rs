@@ -108,3 +108,23 @@ fn backups_of_every_minute_thin_out_by_default() {
     assert_eq!(ages[..9], [0, 1, 2, 3, 4, 5, 6, 31, 91]);
     assert_eq!(ages.len(), 7 + 23 + 2);
 }
+
+#[test]
+fn a_node_that_ignores_the_marks_of_damage_writes_no_backup_beside_them() {
+    let mut w = world();
+    let mut node = crate::common::registration(7, 2);
+    node.facts.data_format = 4;
+    let id = node.id;
+    w.ok(ClusterCommand::RegisterNode(Box::new(node)));
+    w.state.check_node_avoids_damage(id, &part()).unwrap();
+    w.ok(BackupCommand::FinishCheck {
+        part: part(),
+        kind: CheckKind::Scheduled,
+        findings: Box::new(CheckFindings {
+            damaged_packs: 1,
+            ..CheckFindings::default()
+        }),
+    });
+    let refusal = w.state.check_node_avoids_damage(id, &part()).unwrap_err();
+    assert!(refusal.message.contains("upgrade that node"));
+}

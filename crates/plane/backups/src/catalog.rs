@@ -5,9 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use prism_protocol::data_tasks::DataTaskSpec;
-use prism_state::{
-    BackupCommand, BackupIntegrity, BackupKey, BackupRecord, CATALOG_BATCH_MAX, State,
-};
+use prism_state::{BackupCommand, BackupIntegrity, BackupKey, CATALOG_BATCH_MAX, State};
 use prism_types::{ConditionKind, Name, Reason, Rejection, TimeMs};
 use tokio::time::Instant;
 

@@ -408,6 +408,10 @@ pub enum UnsandboxedFallback {
 /// Number of user and group IDs that a sandbox maps.
 pub const IDS_PER_SLOT: u32 = 65_536;
 
+/// A build step that root starts also maps the IDs from [`IDS_PER_SLOT`] up to this number. The host
+/// ID of each is this much higher.
+pub const HIGH_ID_OFFSET: u32 = 1 << 31;
+
 /// Name of the capability to create disk-backed sandboxes.
 pub const DISK_SANDBOX_CAPABILITY: &str = "sandbox-on-disk";
 

@@ -21,6 +21,7 @@ mod path;
 mod pax;
 mod source;
 mod sparse;
+mod step_owners;
 mod store;
 mod stream;
 mod tar;

@@ -220,7 +220,6 @@ fn fork(
                 output,
                 error,
                 terminal,
-                chown_socket: None,
                 exec_notifier: begun,
             };
             child::exec_unsandboxed((proof, entry, header.grouped), &joins, launch, stdio)

@@ -10,7 +10,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 pub(crate) use prism_runtime::IDS_PER_SLOT;
-use prism_runtime::Limits;
+use prism_runtime::{HIGH_ID_OFFSET, Limits};
 use prism_sys::process::SingleThread;
 use prism_sys::{creds, namespaces};
 
@@ -22,11 +22,12 @@ use crate::surplus_slots::SurplusSlots;
 /// Start of the ID range for slots. It lies above the host's users and the usual subordinate ID ranges.
 const FIRST_ID: u32 = 0x1000_0000;
 
-/// Number of slot ID ranges that fit between [`FIRST_ID`] and `u32::MAX`.
-const ID_RANGES: u32 = 60_000;
+/// Number of slot ID ranges that fit between [`FIRST_ID`] and the high IDs of build steps.
+const ID_RANGES: u32 = (HIGH_ID_OFFSET - FIRST_ID) / IDS_PER_SLOT;
 
 /// Maximum number of slots per supervisor.
 pub const MAX_SLOTS: u32 = 20_000;
+const _: () = assert!(MAX_SLOTS <= ID_RANGES, "two slots would share a range");
 
 /// Maximum number of idle slots to prepare or retain. A node fills the whole pool once it is asked
 /// for a sandbox, because sandboxes arrive in bursts and the first burst should be as fast as later
@@ -56,6 +57,8 @@ pub struct Slot {
     pub net: Option<OwnedFd>,
     /// Its user namespace.
     pub user: Option<OwnedFd>,
+    /// Whether `user` was created for [`SlotNeeds::high_ids`].
+    has_high_ids: bool,
     /// Whether [`Slot::park`] has closed the descriptors.
     parked: bool,
 }
@@ -101,6 +104,10 @@ pub struct SlotNeeds {
     /// runs in it, and the kernel's overhead grows with the product of memory cgroups and file
     /// systems.
     pub group: bool,
+    /// Whether it needs the IDs above its own range. A build step does, because archives record the
+    /// owners of the machine that created them. There are too few host IDs to give each step its
+    /// own, so steps share them.
+    pub high_ids: bool,
 }
 
 impl SlotNeeds {
@@ -191,7 +198,9 @@ impl Slots {
             return Ok(OwnershipMode::SingleUser);
         }
         let base = self.base(0);
-        let ids = namespaces::users(self.single_thread, |pid| map_child(pid, &id_maps(base)))?;
+        let ids = namespaces::users(self.single_thread, |pid| {
+            map_child(pid, &id_maps(base, false))
+        })?;
         let owners = owners::choose(self.single_thread, home, ids.as_fd(), base);
         self.share_ids = matches!(owners, OwnershipMode::Chowned(_));
         Ok(owners)
@@ -278,6 +287,7 @@ impl Slots {
             group,
             net: None,
             user: None,
+            has_high_ids: false,
             parked: false,
         })
     }
@@ -300,23 +310,24 @@ impl Slots {
         } else if let (Some(driver), Some(group)) = (driver, &mut slot.group) {
             driver.apply(group, limits)?;
         }
-        if needs.namespaces && (slot.net.is_none() || slot.user.is_none()) {
-            let (net, user) = self
-                .create_namespaces(slot.base)
+        let has_namespaces =
+            slot.net.is_some() && slot.user.is_some() && slot.has_high_ids == needs.high_ids;
+        if needs.namespaces && !has_namespaces {
+            self.create_namespaces(slot, needs.high_ids)
                 .map_err(|e| format!("make namespaces: {}", crate::hints::namespace_error(&e)))?;
-            slot.net = Some(net);
-            slot.user = Some(user);
         }
         Ok(())
     }
 
     /// Creates a network namespace and a user namespace. The latter does not own the former, so the
     /// sandbox's root user has no capabilities over the network.
-    pub(crate) fn create_namespaces(&self, base: u32) -> io::Result<(OwnedFd, OwnedFd)> {
+    fn create_namespaces(&self, slot: &mut Slot, high_ids: bool) -> io::Result<()> {
         let net = namespaces::network(self.single_thread)?;
-        let maps = self.inherited_maps.clone().unwrap_or_else(|| id_maps(base));
+        let inherited = self.inherited_maps.clone();
+        let maps = inherited.unwrap_or_else(|| id_maps(slot.base, high_ids));
         let user = namespaces::users(self.single_thread, |pid| map_child(pid, &maps))?;
-        Ok((net, user))
+        (slot.net, slot.user, slot.has_high_ids) = (Some(net), Some(user), high_ids);
+        Ok(())
     }
 
     /// Keeps the pool full from now on, as for sandboxes.
@@ -340,10 +351,7 @@ impl Slots {
         if self.prewarm_due(now).is_some_and(|due| due <= now)
             && let Ok(mut slot) = self.reuse_or_create(driver, true)
         {
-            if let Ok((net, user)) = self.create_namespaces(slot.base) {
-                slot.net = Some(net);
-                slot.user = Some(user);
-            }
+            let _retried_on_use = self.create_namespaces(&mut slot, false);
             self.free.insert(0, slot);
         }
     }
@@ -441,8 +449,13 @@ fn reopen(slot: &mut Slot, driver: Option<&dyn Driver>) -> bool {
 }
 
 /// The UID and GID maps for the range that starts at `base`.
-fn id_maps(base: u32) -> [String; 2] {
-    let map = format!("0 {base} {IDS_PER_SLOT}\n");
+fn id_maps(base: u32, high_ids: bool) -> [String; 2] {
+    let mut map = format!("0 {base} {IDS_PER_SLOT}\n");
+    if high_ids {
+        let first = HIGH_ID_OFFSET + IDS_PER_SLOT;
+        // `u32::MAX` is not a valid ID.
+        map += &format!("{IDS_PER_SLOT} {first} {}\n", u32::MAX - first);
+    }
     [map.clone(), map]
 }
 
@@ -488,7 +501,11 @@ mod tests {
 
     #[test]
     fn sandboxes_prewarm_the_full_pool_and_tasks_scale_with_concurrency() {
-        let needs = |namespaces, group| SlotNeeds { namespaces, group };
+        let needs = |namespaces, group| SlotNeeds {
+            namespaces,
+            group,
+            high_ids: false,
+        };
         let (sandbox, task, unsandboxed) =
             (needs(true, false), needs(true, true), needs(false, true));
         assert_eq!(sandbox.prewarm_target(1), MAX_POOLED);

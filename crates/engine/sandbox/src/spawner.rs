@@ -53,7 +53,7 @@ struct SpawnHeader {
     user: bool,
     into: bool,
     joins: u8,
-    streams: [bool; 5],
+    streams: [bool; 4],
 }
 
 /// The descriptors to attach to a request.
@@ -99,14 +99,7 @@ pub fn send_request(
     spawn_fds: &SpawnFds<'_>,
     stdio: &Stdio,
 ) -> Option<io::Result<()>> {
-    let streams = [
-        &stdio.input,
-        &stdio.output,
-        &stdio.error,
-        &stdio.terminal,
-        &stdio.chown_socket,
-    ]
-    .map(Option::as_ref);
+    let streams = [&stdio.input, &stdio.output, &stdio.error, &stdio.terminal].map(Option::as_ref);
     let header = SpawnHeader {
         index: u32::try_from(index).ok()?,
         net: spawn_fds.net.is_some(),
@@ -168,7 +161,7 @@ fn receive(socket: BorrowedFd<'_>, buffer: &mut [u8]) -> Option<SpawnRequest> {
     let user = header.user.then(|| fds.next()).flatten();
     let into = header.into.then(|| fds.next()).flatten();
     let joins = fds.by_ref().take(usize::from(header.joins)).collect();
-    let [input, output, error, terminal, chown_socket] =
+    let [input, output, error, terminal] =
         header.streams.map(|on| on.then(|| fds.next()).flatten());
     Some(SpawnRequest {
         header,
@@ -182,7 +175,6 @@ fn receive(socket: BorrowedFd<'_>, buffer: &mut [u8]) -> Option<SpawnRequest> {
             output,
             error,
             terminal,
-            chown_socket,
             ..Stdio::default()
         },
     })

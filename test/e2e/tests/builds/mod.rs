@@ -65,7 +65,7 @@ fn an_ordinary_account_seeds_a_cache_mount() {
 
 #[test]
 #[needs(root)]
-fn files_of_unavailable_owners_belong_to_root() {
+fn layers_keep_high_owners_and_an_unknown_user_is_root() {
     run(AS_ROOT, "owners");
 }
 

@@ -11,6 +11,7 @@ use super::tree::FileTree;
 use super::workspace::BuildWorkspace;
 use crate::snapshot::examine::join;
 use crate::snapshot::stack::{LayerDir, LayerStack, check_depth};
+use crate::step_owners::StepOwners;
 
 /// As a whiteout, this name hides all lower contents of its directory.
 const OPAQUE_NAME: &[u8] = b".wh..opq";
@@ -27,6 +28,7 @@ pub(super) fn pack_upper(
     }
     let mut packer = UpperPacker {
         upper,
+        owners: StepOwners::of(upper)?,
         stack: &stack,
         lower: LayerTree::open(build, root)?,
         archive: LayerArchive::create(build, root)?,
@@ -37,6 +39,7 @@ pub(super) fn pack_upper(
 
 struct UpperPacker<'a> {
     upper: &'a Path,
+    owners: StepOwners,
     stack: &'a LayerStack,
     lower: LayerTree,
     archive: LayerArchive<'a>,
@@ -55,7 +58,8 @@ impl UpperPacker<'_> {
                 ));
             }
             let path = join(directory, &name);
-            let Some(node) = describe(&entry, self.upper, &path)? else {
+            let owner = self.owners.read(&entry.stat);
+            let Some(node) = describe(&entry, owner, self.upper, &path)? else {
                 // A socket is dropped, but like a whiteout it has replaced any lower file.
                 if self.lower.node(&path)?.is_some() {
                     self.archive.add_whiteout(directory, &name)?;

@@ -89,8 +89,12 @@ impl FileTree for LayerTree {
         let (parent, name) = split(path);
         self.refuse_mounted(parent)?;
         match self.in_directory(parent, |parts| self.stack.lookup(parts, name))? {
-            // Only files need their layer, and a file hides all layers below its own.
-            Some(entry) => describe(&entry, &self.layers[entry.opaque_at.unwrap_or(0)], path),
+            Some(entry) => {
+                let owner = (entry.stat.st_uid & ID_MASK, entry.stat.st_gid & ID_MASK);
+                // Only files need their layer, and a file hides all layers below its own.
+                let layer = &self.layers[entry.opaque_at.unwrap_or(0)];
+                describe(&entry, owner, layer, path)
+            }
             None => Ok(None),
         }
     }
@@ -103,9 +107,10 @@ impl FileTree for LayerTree {
 }
 
 /// Reads the metadata of `path` in a layer that no longer changes. Whiteouts, sockets and devices
-/// have no node.
+/// have no node. `owner` is ignored unless this process is root, because it then owns all files.
 pub(super) fn describe(
     entry: &StackEntry,
+    owner: (u32, u32),
     layer: &Path,
     path: &[u8],
 ) -> io::Result<Option<TreeNode>> {
@@ -130,7 +135,7 @@ pub(super) fn describe(
         u32::try_from(stat.st_mtime_nsec).unwrap_or_default(),
     );
     if rustix::process::geteuid().is_root() {
-        node.owner = (stat.st_uid & ID_MASK, stat.st_gid & ID_MASK);
+        node.owner = owner;
     }
     if matches!(node.kind, NodeKind::Directory | NodeKind::File(_)) {
         let file = reopen(&entry.handle, OFlags::RDONLY)?;

@@ -12,6 +12,7 @@ use super::examine::join;
 use super::stack::{LayerDir, LayerStack, REDIRECT, StackEntry, check_depth, read_redirect};
 use super::writer::LayerWriter;
 use crate::metadata::mark_opaque;
+use crate::step_owners::StepOwners;
 
 /// Copies a layer with its whiteouts and redirects. Returns the bytes copied.
 ///
@@ -64,7 +65,8 @@ pub fn has_redirects(layer: &Path) -> io::Result<bool> {
     Ok(false)
 }
 
-/// Like [`flatten_layers`] for the layer of a build step, which keeps setuid bits and file capabilities.
+/// Like [`flatten_layers`] for the layer of a build step, which keeps setuid bits, file capabilities
+/// and owners above 65535.
 ///
 /// # Errors
 /// As [`flatten_layers`].
@@ -77,6 +79,7 @@ pub fn resolve_redirects(
     let stack = LayerStack::open(std::iter::once(layer).chain(image.iter().map(PathBuf::as_path)))?;
     let mut writer = LayerWriter::open(target, bytes_max)?;
     writer.keeps_privileges = true;
+    writer.step_owners = Some(StepOwners::of(layer)?);
     copy(&stack, Some(1), writer)
 }
 

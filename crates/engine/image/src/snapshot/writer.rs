@@ -7,13 +7,14 @@ use std::os::fd::OwnedFd;
 use std::path::Path;
 
 use prism_sys::beneath::reopen;
-use rustix::fs::{self, AtFlags, FileType, Mode, OFlags, Stat};
+use rustix::fs::{self, AtFlags, FileType, Gid, Mode, OFlags, Stat, Uid};
 
 use super::stack::{StackEntry, open_directory};
 use crate::ext4::copy_sparse;
 use crate::implied::ID_MASK;
 use crate::metadata::{copy_attributes, ids, set_capabilities, times};
 use crate::pax::CAPABILITY_ATTRIBUTE;
+use crate::step_owners::StepOwners;
 use crate::{Budget, DIRECTORY_MODE_MASK, Limits};
 
 /// Paths are relative to the target. Callers create each parent first, so none is a link.
@@ -24,6 +25,8 @@ pub(super) struct LayerWriter {
     pub budget: Budget,
     /// Whether to keep setuid bits, setgid bits and file capabilities.
     pub keeps_privileges: bool,
+    /// Set for the files of a build step, whose owners are copied without a limit or a shift.
+    pub step_owners: Option<StepOwners>,
     /// The first copy of each file with several names.
     linked: HashMap<(u64, u64), Vec<u8>>,
 }
@@ -42,6 +45,7 @@ impl LayerWriter {
             uid_base: rustix::process::geteuid().is_root().then_some(uid_base),
             budget: Budget::on_disk(limits, target),
             keeps_privileges: false,
+            step_owners: None,
             linked: HashMap::new(),
         })
     }
@@ -116,11 +120,14 @@ impl LayerWriter {
 
     fn set_metadata(&self, stat: &Stat, path: &[u8]) -> io::Result<()> {
         if let Some(base) = self.uid_base {
-            let (uid, gid) = ids(
-                base,
-                (stat.st_uid & ID_MASK).into(),
-                (stat.st_gid & ID_MASK).into(),
-            );
+            let (uid, gid) = match self.step_owners.map(|it| it.read(stat)) {
+                Some((uid, gid)) => (Uid::from_raw(uid), Gid::from_raw(gid)),
+                None => ids(
+                    base,
+                    (stat.st_uid & ID_MASK).into(),
+                    (stat.st_gid & ID_MASK).into(),
+                ),
+            };
             fs::chownat(
                 &self.root,
                 path,

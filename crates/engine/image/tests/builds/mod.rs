@@ -178,15 +178,11 @@ impl TestBuild {
         let StepOutcome::NeedsRun(step, _) = self.apply(StepAction::Run(step)).unwrap() else {
             panic!("the step is cached");
         };
-        let upper = kit::scratch();
-        change(upper.path());
-        match self
-            .call(BuildOp::Commit {
-                step,
-                upper: upper.path().to_owned(),
-            })
-            .unwrap()
-        {
+        let scratch = kit::scratch();
+        let upper = scratch.path().join("upper");
+        std::fs::create_dir(&upper).unwrap();
+        change(&upper);
+        match self.call(BuildOp::Commit { step, upper }).unwrap() {
             BuildReport::Committed(root) => root,
             other => panic!("{other:?}"),
         }

@@ -34,6 +34,7 @@ fn owners_setuid_bits_and_capabilities_survive_a_commit_and_a_copy() {
     let capability = |words: &[u32]| Vec::from_iter(words.iter().flat_map(|it| it.to_le_bytes()));
     let mut build = TestBuild::new(&[]);
     let stage = build.run(run("install"), |upper| {
+        std::os::unix::fs::chown(upper.join(".."), Some(RANGE), None).unwrap();
         let tool = upper.join("tool");
         fs::write(&tool, "x").unwrap();
         std::os::unix::fs::chown(&tool, Some(RANGE + 7), Some(RANGE + 8)).unwrap();
@@ -86,4 +87,22 @@ fn a_bind_from_the_context_has_the_modes_of_its_files() {
         ["keys/ 700 0:0", "keys/id 600 0:0", "link 777 0:0"]
     );
     assert_eq!(fs::read(build.file(&context, "link/id")).unwrap(), b"key");
+}
+
+#[test]
+#[needs(root)]
+fn a_layer_records_owners_above_65535() {
+    const RANGE: u32 = 0x1234_0000;
+    let host = prism_runtime::HIGH_ID_OFFSET + 114_762;
+    for (base, user, group) in [(0, 114_762, 7), (RANGE, host, RANGE + 7)] {
+        let build = TestBuild::new(&[]);
+        let root = build.run(run("install"), |upper| {
+            std::os::unix::fs::chown(upper.join(".."), Some(base), None).unwrap();
+            let tool = upper.join("tool");
+            fs::write(&tool, "x").unwrap();
+            fs::set_permissions(&tool, fs::Permissions::from_mode(0o644)).unwrap();
+            std::os::unix::fs::chown(&tool, Some(user), Some(group)).unwrap();
+        });
+        assert_eq!(build.listing(&root), ["tool 644 114762:7"]);
+    }
 }

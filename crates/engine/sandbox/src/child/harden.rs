@@ -1,9 +1,9 @@
 //! Drops privileges and restricts system calls just before exec.
 
-use std::os::fd::{AsFd, OwnedFd};
+use std::os::fd::AsFd;
 
 use prism_runtime::{Launch, ProcessSettings};
-use prism_sys::{creds, filter, landlock, stdio};
+use prism_sys::{creds, filter, landlock};
 use rustix::thread::{CapabilitySet, remove_capability_from_bounding_set};
 
 use super::user::User;
@@ -114,19 +114,6 @@ pub fn harden_as_user(ctx: &Context<'_>, user: &User) -> SetupResult<()> {
 pub fn forbid_setuid() -> SetupResult<()> {
     remove_capability_from_bounding_set(CapabilitySet::SETFCAP).step("drop CAP_SETFCAP")?;
     filter::load(&crate::seccomp::setuid::program()).step("forbid setuid files")
-}
-
-/// Sends the supervisor the listener for a build step's changes to owners that the sandbox lacks.
-/// Call it before dropping capabilities.
-pub fn report_foreign_owners(supervisor: &OwnedFd) -> SetupResult<()> {
-    // A container runtime may hold the only listener that a process can have. The kernel then
-    // refuses all such owners, including those of archives.
-    let Ok(listener) = filter::load_with_listener(&crate::seccomp::foreign_owners::program())
-    else {
-        return Ok(());
-    };
-    stdio::send_fd(supervisor.as_fd(), listener.as_fd())
-        .step("pass the seccomp listener to the supervisor")
 }
 
 fn load_filter(ctx: &Context<'_>) -> SetupResult<()> {

@@ -7,9 +7,8 @@ use prism_sys::creds;
 use prism_sys::process::{self, SingleThread};
 use prism_sys::table::Entry;
 
-use super::{
-    ProcessLimits, Stdio, StepContext, WAKE_FD, file_size_limit, join_cgroup, run_and_exit,
-};
+use super::rlimits::{ProcessLimits, file_size_limit};
+use super::{Stdio, StepContext, WAKE_FD, join_cgroup, run_and_exit};
 use super::{inherited_umask, program, unsandboxed_workdir};
 
 /// Executes the program in this process. `has_cgroup` is set if cgroups enforce the limits. No

@@ -2,7 +2,6 @@
 //! because the kernel's cost per load grows with the instruction count.
 
 mod allowed;
-pub mod foreign_owners;
 pub mod setuid;
 
 use prism_sys::filter::Instruction;
@@ -365,30 +364,6 @@ mod tests {
         assert_eq!(
             interpret(&setuid::program(), libc::SYS_openat2, &[]),
             deny(libc::ENOSYS).value
-        );
-    }
-
-    #[test]
-    fn only_a_chown_to_an_id_outside_the_sandbox_reaches_the_supervisor() {
-        let filter = foreign_owners::program();
-        for (user, group, verdict) in [
-            (65_535, 0, RETURN_ALLOW),
-            (u32::MAX, u32::MAX, RETURN_ALLOW),
-            (65_536, 0, libc::SECCOMP_RET_USER_NOTIF),
-            (u32::MAX, 114_762, libc::SECCOMP_RET_USER_NOTIF),
-        ] {
-            assert_eq!(
-                interpret(&filter, libc::SYS_fchown, &[1 << 20, user, group]),
-                verdict
-            );
-            assert_eq!(
-                interpret(&filter, libc::SYS_fchownat, &[0, 1 << 20, user, group]),
-                verdict
-            );
-        }
-        assert_eq!(
-            interpret(&filter, libc::SYS_read, &[1 << 20; 6]),
-            RETURN_ALLOW
         );
     }
 

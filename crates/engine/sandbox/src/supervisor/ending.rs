@@ -238,9 +238,6 @@ impl Supervisor {
         if let Some(socket) = run.terminal_socket.take() {
             unwatch(self.epoll.as_fd(), socket.as_fd());
         }
-        if let Some(listener) = run.chown_listener.take() {
-            unwatch(self.epoll.as_fd(), listener.fd());
-        }
         run.terminal = None;
         unsaved
     }

@@ -15,7 +15,6 @@ use rustix::pipe::{PipeFlags, pipe_with};
 
 use super::cpu_pinning::CpuContention;
 use super::disk::DiskAccount;
-use super::foreign_owners::ChownListener;
 use super::leases;
 use super::plain::VforkChild;
 use super::reuse::ReusableSandbox;
@@ -252,6 +251,7 @@ impl Supervisor {
         let needs = SlotNeeds {
             namespaces: launch.isolation == Isolation::Sandboxed,
             group: launch.program.is_some(),
+            high_ids: launch.build_step().is_some(),
         };
         let driver = self.cgroup_driver.as_deref();
         let mut slot = self.slots.take(driver, &launch.limits, needs)?;
@@ -277,9 +277,6 @@ impl Supervisor {
         let sandboxed = launch.isolation == Isolation::Sandboxed;
         let log_bytes = launch.limits.log_bytes;
         let (mut ends, mut stdio) = streams(launch.program.as_ref(), &launch.logs, log_bytes)?;
-        if sandboxed && launch.build_step().is_some() {
-            (ends.chown_listener, stdio.chown_socket) = Some(ChownListener::new()?).unzip();
-        }
         self.check_fd_headroom(&stdio)?;
         if launch.is_instance() {
             for stream in ends.streams.iter_mut().flatten() {
@@ -435,10 +432,6 @@ impl Supervisor {
                 events,
             );
         }
-        if let Some(listener) = &run.chown_listener {
-            let token = Token::Chown(index);
-            watch(self.epoll.as_fd(), listener.fd(), token, EventFlags::IN);
-        }
         self.record_shared_limit_hits();
         self.by_id.insert(run.id.clone(), index);
         self.starting.push(index);
@@ -501,7 +494,6 @@ pub(super) fn new_run(
         unsaved: Vec::new(),
         input: ends.input,
         terminal_socket: ends.terminal_socket,
-        chown_listener: ends.chown_listener,
         terminal: None,
         logs: logs.to_owned(),
         log_bytes: limits.log_bytes,

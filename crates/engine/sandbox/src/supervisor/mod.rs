@@ -14,7 +14,6 @@ mod discovery;
 mod disk;
 mod ending;
 mod event_delivery;
-mod foreign_owners;
 mod freezing;
 mod inside;
 mod journal;
@@ -319,7 +318,6 @@ impl Supervisor {
             Token::Stream(index, n) => self.pump(index, n),
             Token::Input(index) => self.push_input(index),
             Token::Terminal(index) => self.receive_terminal(index),
-            Token::Chown(index) => self.serve_chown(index),
             Token::ExecPipe(index) => self.on_unsandboxed_exec(index),
             Token::Lease => self.expire_leases(),
             Token::BackgroundOutput(n) => self.discard_output(n),

@@ -10,7 +10,6 @@ use prism_types::{Millis, RunId, RunNotes, StopCause, TimeMs};
 
 use super::cpu_pinning::CpuContention;
 use super::disk::DiskAccount;
-use super::foreign_owners::ChownListener;
 use super::output::{Input, Segments, Stream};
 use super::plain::VforkChild;
 use crate::slots::Slot;
@@ -82,8 +81,6 @@ pub struct Run {
     pub input: Option<Input>,
     /// The socket on which the terminal's master arrives.
     pub terminal_socket: Option<OwnedFd>,
-    /// For a build step: where its calls of `chown` with unmapped IDs arrive.
-    pub chown_listener: Option<ChownListener>,
     /// The terminal's master, for resizing.
     pub terminal: Option<OwnedFd>,
     /// The directory for output.

@@ -186,6 +186,7 @@ impl Supervisor {
         let needs = SlotNeeds {
             namespaces: true,
             group: true,
+            high_ids: false,
         };
         let driver = self.cgroup_driver.as_deref();
         let slot = match self.slots.take(driver, &launch.limits, needs) {

@@ -8,7 +8,6 @@ use prism_types::STDERR_VARIABLE;
 use rustix::fs::Mode;
 use rustix::pipe::{PipeFlags, pipe_with};
 
-use super::foreign_owners::ChownListener;
 use super::output::{Input, Stream};
 use crate::child::Stdio;
 
@@ -18,7 +17,6 @@ pub(super) struct StreamEnds {
     pub(super) streams: [Option<Stream>; 2],
     pub(super) input: Option<Input>,
     pub(super) terminal_socket: Option<OwnedFd>,
-    pub(super) chown_listener: Option<ChownListener>,
     pub(super) exec_pipe: Option<OwnedFd>,
 }
 

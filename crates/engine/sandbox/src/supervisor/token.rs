@@ -29,8 +29,6 @@ pub enum Token {
     Lease,
     /// A finished command's background processes have output to discard.
     BackgroundOutput(usize),
-    /// A build step has sent its seccomp listener, or waits in `chown`.
-    Chown(usize),
 }
 
 impl Token {
@@ -48,7 +46,6 @@ impl Token {
             Self::InitRecords => (8, 0, 0),
             Self::Lease => (9, 0, 0),
             Self::BackgroundOutput(n) => (10, n, 0),
-            Self::Chown(n) => (11, n, 0),
         };
         kind | (m as u64) << 8 | (n as u64) << 16
     }
@@ -68,7 +65,6 @@ impl Token {
             7 => Self::ExecPipe(n),
             9 => Self::Lease,
             10 => Self::BackgroundOutput(n),
-            11 => Self::Chown(n),
             _ => Self::InitRecords,
         }
     }
@@ -105,7 +101,6 @@ mod tests {
             Token::InitRecords,
             Token::Lease,
             Token::BackgroundOutput(5),
-            Token::Chown(4),
         ] {
             assert_eq!(Token::unpack(token.pack()), token);
         }

@@ -14,7 +14,10 @@ use prism_sys::table::Entry;
 use prism_sys::{creds, process, stdio};
 
 use super::harden::{self, ProcessRole};
-use super::{Context, SetupResult, SlotHandles, Stdio, StepContext, WAKE_FD, pids, program, root};
+use super::{
+    Context, SetupResult, SlotHandles, Stdio, StepContext, WAKE_FD, isolate, pids, program, reaper,
+    root,
+};
 use crate::spawner;
 
 /// The sandbox's state before its first task.
@@ -61,7 +64,7 @@ pub fn init(
                 hosts_written.step("write /etc/hosts")?;
             }
             let pid = start(&ctx, &launch, streams, null.as_fd())?;
-            super::wait_for_program(&ctx, &launch, pid, || {
+            reaper::wait_for_program(&ctx, &launch, pid, || {
                 entry.start_cleanup();
                 baseline.as_mut().is_some_and(|baseline| {
                     baseline.kernel.is_reusable() && baseline.files.restore().unwrap_or(false)
@@ -83,12 +86,12 @@ fn build(
     launch: &Launch,
     socket: BorrowedFd<'_>,
 ) -> SetupResult<(File, Option<Baseline>)> {
-    super::prepare_init(ctx, slot)?;
+    isolate::prepare_init(ctx, slot)?;
     let has_pid_block = launch.id.as_task().is_some_and(pids::select_pid_block);
-    super::enter_namespaces(ctx, slot, launch)?;
+    isolate::enter_namespaces(ctx, slot, launch)?;
     let upper = File::open(root::UPPER);
     let queues = kernel::message_queues();
-    let rlimits = super::switch_root(ctx, slot, launch, &[])?;
+    let rlimits = isolate::switch_root(ctx, slot, launch, &[])?;
     let written = upper.and_then(|upper| files::list_upper_paths(upper.as_fd()));
     // Send the UTS namespace to the supervisor, which sets each task's host name. No process in the
     // sandbox is allowed to.
@@ -129,7 +132,7 @@ fn start(
         .ok_or("the task's output streams were not received")?;
     creds::umask(0);
     program::enter_working_dir(Some(program), &launch.files)?;
-    creds::umask(super::umask_of(launch));
+    creds::umask(isolate::umask_of(launch));
     let mut plan = program::plan(program)?;
     plan.entry = Some(ctx.entry);
     // The program must not inherit this process's current CPU affinity.

@@ -1,6 +1,6 @@
 //! Tests that an app's database is not discarded without consent, and that a new volume keeps it.
 
-use prism_e2e::cluster::{LOOPBACK, Worker, nodes, token};
+use prism_e2e::cluster::{LOOPBACK, Worker, bootstrap_server, joined, nodes, token, wait_healthy};
 use prism_e2e::dashboard::Visitor;
 use prism_e2e::{Server, until};
 use prism_test_kit::long;
@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 const PROGRAM: &str = "import os, signal, sqlite3
 def stop(*_):
     db = sqlite3.connect('db.sqlite3', isolation_level=None)
+    db.execute('create table if not exists notes (text)')
     db.execute('insert into notes values (?)', ['stop ' + os.environ['PRISM_REVISION']])
     os._exit(0)
 signal.signal(signal.SIGTERM, stop)
@@ -21,6 +22,17 @@ for sql in sys.argv[1:]: print(*(row[0] for row in db.execute(sql)), sep=',')";
 
 /// An app that has written a database beside its code.
 fn running_app(server: &Server) -> Value {
+    let spec = app_without_database(server);
+    create_database(server, "first");
+    spec
+}
+
+fn create_database(server: &Server, row: &str) {
+    let create = format!("create table notes as select '{row}' as text");
+    query(server, "shop", &["pragma journal_mode=wal", &create]);
+}
+
+fn app_without_database(server: &Server) -> Value {
     let spec = json!({
         "workload": "shop",
         "labels": {"deploy/origin": "test"},
@@ -30,8 +42,6 @@ fn running_app(server: &Server) -> Value {
         "update": {"min_healthy": "1ms"},
     });
     apply(server, &spec, &[], 0);
-    let create = "create table notes as select 'first' as text";
-    query(server, "shop", &["pragma journal_mode=wal", create]);
     spec
 }
 
@@ -45,6 +55,23 @@ fn query(server: &Server, workload: &str, statements: &[&str]) -> String {
     let target = format!("workload/{workload}");
     let args = [&["exec", &target, "--", "python3", "-c", QUERY], statements].concat();
     server.ctl(&args).expect(0).stdout.trim().to_owned()
+}
+
+/// Waits until a condition names the database, or none does.
+fn await_condition(server: &Server, is_named: bool) {
+    until("the condition", || {
+        let conditions = server.api().get("/api/v1/cluster").text();
+        (conditions.contains("--volume /work/db.sqlite3") == is_named).then_some(())
+    });
+}
+
+/// Runs a removal that needs consent, first without it.
+fn assert_needs_consent(server: &Server, command: &[&str]) {
+    let refusal = server.ctl(command).expect(1).stderr;
+    assert!(refusal.contains("database /work/db.sqlite3"), "{refusal}");
+    server
+        .ctl(&[command, &["--accept-data-loss"]].concat())
+        .expect(0);
 }
 
 fn file_volume() -> Value {
@@ -174,12 +201,7 @@ fn an_app_scales_to_zero_only_without_a_database() {
     let idle_queue = json!({"job": "absent", "per_replica": 1});
     spec["scale"] = json!({"min": 0, "max": 1, "queue": idle_queue, "cooldown": "1s"});
     apply(&server, &spec, &[], 0);
-    until("the condition", || {
-        let conditions = server.api().get("/api/v1/cluster").text();
-        conditions
-            .contains("--volume /work/db.sqlite3")
-            .then_some(())
-    });
+    await_condition(&server, true);
     assert_eq!(query(&server, "shop", &["select * from notes"]), "first");
     let remove = ["exec", "workload/shop", "--", "sh", "-c", "rm db.sqlite3*"];
     server.ctl(&remove).expect(0);
@@ -187,4 +209,72 @@ fn an_app_scales_to_zero_only_without_a_database() {
         let workload = server.api().get("/api/v1/workloads/shop").json();
         (workload["replicas"] == 0).then_some(())
     });
+}
+
+const SHORT_LEASE: &str = "--node-lease=6s";
+
+/// The app fails over while node w1 is offline. Its old replica creates a database as it stops,
+/// after w1 has returned.
+fn fail_over() -> (Server, Worker, Value) {
+    let server = Server::start_with(&[LOOPBACK, "--name=s1", SHORT_LEASE]);
+    let (secret, address) = token(&server, &[]);
+    let mut worker = Worker::new("w1");
+    worker.join(&server, &address, &secret, &[SHORT_LEASE]);
+    server.ctl(&["node", "cordon", "s1"]).expect(0);
+    let spec = app_without_database(&server);
+    server.ctl(&["node", "uncordon", "s1"]).expect(0);
+    worker.kill();
+    until("the failover", || {
+        let all = server
+            .api()
+            .get("/api/v1/workloads/shop/instances?state=STOPPED")
+            .json();
+        all["items"].get(0).map(drop)
+    });
+    worker.launch(&address, None, &[SHORT_LEASE]);
+    await_condition(&server, true);
+    (server, worker, spec)
+}
+
+#[test]
+#[long]
+fn a_volume_gets_the_database_that_a_failover_left_behind() {
+    let (server, _worker, mut spec) = fail_over();
+    spec["volumes"] = file_volume();
+    apply(&server, &spec, &[], 0);
+    assert_eq!(query(&server, "shop", &["select * from notes"]), "stop 1");
+    await_condition(&server, false);
+}
+
+#[test]
+#[long]
+fn discarding_the_database_that_a_failover_left_behind_needs_consent() {
+    let (server, _worker, _) = fail_over();
+    assert_needs_consent(&server, &["workload", "restart", "shop"]);
+    await_condition(&server, false);
+}
+
+/// Leaves a stopped app's database on the only node that is not `other`.
+fn stop_app_away_from(server: &Server, other: &str) {
+    server.ctl(&["node", "cordon", other]).expect(0);
+    running_app(server);
+    server.ctl(&["workload", "stop", "shop"]).expect(0);
+}
+
+#[test]
+fn removing_a_node_with_a_database_needs_consent() {
+    let server = Server::start_with(&[LOOPBACK, "--name=s1"]);
+    let _worker = Worker::joined(&server, "w1", &[]);
+    stop_app_away_from(&server, "s1");
+    assert_needs_consent(&server, &["node", "rm", "w1"]);
+}
+
+#[test]
+#[long]
+fn removing_a_server_with_a_database_needs_consent() {
+    let first = bootstrap_server("s1", &[LOOPBACK]);
+    let _second = joined(&first, "s2", &[LOOPBACK]);
+    wait_healthy(&first, "s2");
+    stop_app_away_from(&first, "s1");
+    assert_needs_consent(&first, &["peer", "rm", "s2"]);
 }

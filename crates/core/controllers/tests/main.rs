@@ -24,6 +24,7 @@ mod readiness;
 mod replicas;
 mod rollouts;
 mod schedules;
+mod set_aside;
 mod stacks;
 mod transfers;
 mod uncovered_data;

@@ -38,18 +38,19 @@ fn database(kind: DatabaseKind, path: &str, directory: Option<&str>) -> Option<O
     })
 }
 
-fn orders() -> Option<OwnFiles> {
+pub fn orders() -> Option<OwnFiles> {
     database(DatabaseKind::Sqlite, "/data/orders.db", Some("/data"))
 }
 
 impl TestCluster {
     /// Plays the leader's survey, in which only the replicas in these slots have a database.
     pub fn find_databases_in(&mut self, slots: &[u32]) {
-        for replica in self.state.protected_above(WORKLOAD, 0) {
+        for replica in self.state.reachable_protected_replicas() {
             let files = orders().filter(|_| slots.contains(&replica.slot));
             self.run(Command::Workload(WorkloadCommand::RecordDatabases {
                 id: replica.id,
                 databases: files.unwrap_or_default().databases,
+                may_change: false,
             }));
         }
     }
@@ -242,7 +243,7 @@ fn a_stopped_app_without_a_database_moves_once_its_node_has_answered() {
     assert_eq!(cluster.state.replicas_to_survey().len(), 1);
     cluster.find_databases_in(&[]);
     cluster.settle();
-    assert_eq!((cluster.ready_on(1), cluster.hold_message()), (1, None));
+    assert_eq!(cluster.ready_on(1), 1);
 }
 
 #[test]

@@ -125,7 +125,7 @@ pub use impact::{
 pub use instances::change::InstanceChange;
 pub use instances::command::InstanceCommand;
 pub use instances::record::{
-    INSTANCES_MAX, InstanceRecord, LastExit, NodeAffinity, Parent, SandboxPause,
+    INSTANCES_MAX, InstanceRecord, LastExit, NodeAffinity, Parent, SandboxPause, SetAside,
 };
 pub use jobs::arguments::{
     IncompleteBeams, METRIC_LINE_MAX, Metric, RESULT_MAX, STDERR_TAIL_MAX, Submission, TaskResult,

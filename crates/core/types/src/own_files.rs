@@ -98,4 +98,6 @@ pub struct OwnFiles {
     pub others: BTreeMap<String, FileSample>,
     /// Whether the search stopped at its limit.
     pub is_partial: bool,
+    /// Whether the instance could still write when the search began.
+    pub may_change: bool,
 }

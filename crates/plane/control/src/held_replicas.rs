@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use prism_background::{CallFailure, CallOutcome};
 use prism_state::{Command, DiscardedReplica, State, WorkloadCommand};
-use prism_types::ConditionKind;
+use prism_types::{ConditionKind, OwnFiles};
 
 use crate::{Control, FileSurvey};
 
@@ -49,22 +49,27 @@ pub(crate) async fn record_databases(
 
 async fn record(control: &Control, replica: &DiscardedReplica, answer: FileSurvey) -> CallOutcome {
     let (id, slot) = (replica.id, replica.slot);
-    let mut databases = match answer {
-        FileSurvey::Listed(files) => files.databases,
-        FileSurvey::Unsupported => Vec::new(),
+    let files = match answer {
+        FileSurvey::Listed(files) => files,
+        FileSurvey::Unsupported => OwnFiles::default(),
         FileSurvey::Unanswered => {
             return Err(CallFailure::later(format!(
                 "the node of replica {slot} has not reported whether that replica has a database"
             )));
         }
     };
+    let (mut databases, may_change) = (files.databases, files.may_change);
     databases.truncate(STORED_DATABASES_MAX);
     let has_changed = |s: &State| {
         s.instance(id)
             .is_some_and(|it| it.databases.as_deref() != Some(&databases[..]))
     };
     if control.read(has_changed).await {
-        let command = Command::Workload(WorkloadCommand::RecordDatabases { id, databases });
+        let command = Command::Workload(WorkloadCommand::RecordDatabases {
+            id,
+            databases,
+            may_change,
+        });
         control.propose(command, None).await?;
     }
     Ok(())

@@ -2,7 +2,6 @@
 
 use prism_types::Noun;
 
-use super::impact::ACCEPT_DATA_LOSS;
 use crate::route::{ParamKind, Payload};
 use crate::row::{CURSOR, LIMIT, delete, get, param, post, put};
 use crate::{Page, PoolRemoval, PoolView, Role, Untyped};
@@ -33,12 +32,9 @@ declare_routes! {
     /// Drain and remove a pool's machines, then delete the pool
     PoolRemove() -> PoolRemoval = delete(ONE, Noun::Nodes)
         .role(Role::Admin)
-        .query(&[
-            param(
-                "force",
-                ParamKind::Flag,
-                "Delete the pool now and forget its machines, which may keep running",
-            ),
-            ACCEPT_DATA_LOSS,
-        ]);
+        .query(&[param(
+            "force",
+            ParamKind::Flag,
+            "Delete the pool now and forget its machines, which may keep running",
+        )]);
 }

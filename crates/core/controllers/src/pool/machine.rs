@@ -1,6 +1,6 @@
 //! Decides when each machine of a pool is drained or retired (returned to its provider).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use prism_state::{
     Job, MachinePhase, MachineRecord, Node, PoolCommand, PoolRecord, State, infeasible_reason,
@@ -28,8 +28,6 @@ struct MachineReconciler<'a> {
     has_workloads: bool,
     /// When the replicas of each node must start to move.
     replace_at: BTreeMap<NodeId, TimeMs>,
-    /// The nodes that may have an app's database. They stay until their lifetime ends.
-    held: BTreeSet<NodeId>,
 }
 
 /// Replicas are replaced one after another, so machines that expire together get consecutive turns.
@@ -79,7 +77,6 @@ pub(super) fn reconcile_machines(
             .filter_map(|it| state.workload_spec(it.id))
             .any(|spec| spec.attached.offload.pools.matches(&pool.spec.name)),
         replace_at: replacement_times(machines.iter().filter_map(|(_, node)| *node)),
-        held: state.nodes_with_held_replicas(),
     };
     for (machine, node) in machines {
         match (machine.phase, node) {
@@ -145,10 +142,8 @@ impl MachineReconciler<'_> {
 
     fn reconcile_joined(&mut self, machine: &MachineRecord, node: &Node) {
         let (pool, name) = (machine.pool.clone(), machine.name.clone());
-        let is_held = self.held.contains(&node.record().id);
         let removal_reason = match machine.phase {
             MachinePhase::Draining => Some(machine.message.as_str()),
-            _ if is_held => None,
             _ => self
                 .take_excess()
                 .or_else(|| self.blocks_replacement(machine, node))
@@ -159,8 +154,7 @@ impl MachineReconciler<'_> {
             return self.retire(machine, "it reached its max_lifetime", false);
         }
         let saves_logs = self.has_workloads && machine.phase == MachinePhase::Draining;
-        let is_idle = node.is_idle() && !is_held;
-        match (removal_reason, is_idle, machine.idle_since) {
+        match (removal_reason, node.is_idle(), machine.idle_since) {
             (Some(_), true, None) if saves_logs => self.pass.push(PoolCommand::SetIdle {
                 pool,
                 machine: name,

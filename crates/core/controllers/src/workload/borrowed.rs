@@ -48,9 +48,7 @@ impl<'a> WorkloadReconciler<'a> {
             return;
         }
         let borrowed = survey.open_slots().filter_map(|slot| {
-            let can_move =
-                |it: &&InstanceRecord| self.is_borrowed(it) && !self.state.is_held_replica(it);
-            let current = slot.current.filter(can_move)?;
+            let current = slot.current.filter(|it| self.is_borrowed(it))?;
             Some((self.node_of(current)?, slot))
         });
         // Empty the least used machine first.

@@ -75,8 +75,10 @@ pub(crate) fn reconcile(state: &State, id: WorkloadId, now: TimeMs) -> Option<Re
     if workload.deleting {
         reconciler.remove();
     } else if workload.stopped {
+        reconciler.delete_set_aside();
         reconciler.stop_all();
     } else {
+        reconciler.delete_set_aside();
         reconciler.converge();
     }
     Some(reconciler.result)
@@ -118,6 +120,14 @@ fn was_interrupted(instance: &InstanceRecord) -> bool {
 }
 
 impl<'a> WorkloadReconciler<'a> {
+    /// Deletes the replicas that were set aside, once that loses no database without consent.
+    fn delete_set_aside(&mut self) {
+        let instances = self.state.instances_of(self.workload.id);
+        for instance in instances.filter(|i| i.set_aside.is_some() && !i.is_deleted()) {
+            self.delete(instance, "its files are no longer needed");
+        }
+    }
+
     fn remove(&mut self) {
         if !self.pass_migrations() {
             return;
@@ -141,7 +151,8 @@ impl<'a> WorkloadReconciler<'a> {
 
     fn stop_all(&mut self) {
         let (state, workload) = (self.state, self.workload);
-        for instance in state.instances_of(workload.id).filter(|i| !i.is_deleted()) {
+        let instances = state.instances_of(workload.id);
+        for instance in instances.filter(|i| !i.is_deleted() && i.set_aside.is_none()) {
             if instance.role != InstanceRole::Replica {
                 if !instance.state.is_final() {
                     self.delete(instance, "its workload was stopped");

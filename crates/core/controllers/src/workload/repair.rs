@@ -35,6 +35,7 @@ impl WorkloadReconciler<'_> {
                 .disconnected
                 .iter()
                 .copied()
+                .filter(|i| !self.state.is_held_offline(i))
                 .find(|i| i.node != slot.node && self.may_recreate(slot, i)),
         };
         if let Some(source) = source.filter(|_| slot.active == 0) {

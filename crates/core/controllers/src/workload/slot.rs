@@ -210,6 +210,7 @@ impl<'a> WorkloadReconciler<'a> {
     /// Whether a replica may start in this slot. Every start is checked here, which prevents two
     /// revisions from using the same volume.
     pub(super) fn may_start(&self, survey: &InstanceSurvey<'_>, slot: &ReplicaSlot<'_>) -> bool {
+        let is_held = |it: &&InstanceRecord| self.state.is_held_offline(it);
         self.workload.rollout.hook_done
             && !self.workload.rollout.awaits_dependencies
             && survey.volume_users.is_empty()
@@ -217,10 +218,7 @@ impl<'a> WorkloadReconciler<'a> {
             && !self.awaits_lost_data(slot.number)
             && (slot.active == 0 || !self.strategy.stops_first(self.spec))
             && slot.disconnected.iter().all(|i| i.node != slot.node)
-            && !slot
-                .disconnected
-                .iter()
-                .any(|i| self.state.is_held_offline(i))
+            && !slot.disconnected.iter().any(is_held)
     }
 
     pub(super) fn create_replica(&mut self, survey: &InstanceSurvey<'_>, slot: &ReplicaSlot<'_>) {

@@ -237,46 +237,21 @@ fn work_that_is_tied_to_its_node_is_refused_with_the_reason() {
     }
 }
 
-/// An app whose second replica is on node 8, and has a database there.
-fn with_borrowed_database(pool: &str) -> TestCluster {
-    let app = crate::own_files::app("v1", "replicas: 2\npools: p");
-    let mut cluster = cluster_with(1, pool, app);
+#[test]
+fn an_app_needs_a_read_only_root_to_use_a_pool() {
+    let text = "workload: web\ncommand: [x]\npools: p\nlabels: {deploy/origin: x}";
+    let error = parse_workload_file("web.yaml", text.as_bytes()).unwrap_err();
+    assert!(error.message.contains("`read_only: true`"), "{error}");
+
+    let app = crate::own_files::app("v1", "replicas: 2\npools: p\nread_only: true");
+    let mut cluster = cluster_with(1, "max: 1", app.clone());
     cluster.add_machine(8);
-    cluster.find_databases_in(&[1]);
-    cluster
-}
-
-#[test]
-fn a_replica_with_a_database_does_not_move_home() {
-    let mut cluster = with_borrowed_database("max: 1");
-    cluster.register(1, 2);
-    cluster.settle();
     assert_eq!(cluster.ready_on(8), 1);
-    assert!(cluster.hold_message().unwrap().contains("max_lifetime"));
-    cluster.find_databases_in(&[]);
-    cluster.settle();
-    assert_eq!((cluster.ready_on(8), cluster.hold_message()), (0, None));
-}
 
-#[test]
-fn a_machine_with_a_database_outlasts_a_lower_maximum_but_not_its_pool() {
-    let mut cluster = with_borrowed_database("max: 1");
-    cluster.run(apply("p", "max: 0"));
-    cluster.steps(20);
-    assert_eq!(cluster.phases(), [MachinePhase::Ready]);
-    let (pool, force) = (name("p"), false);
-    cluster.pool_command(PoolCommand::Delete { pool, force });
-    cluster.steps(20);
-    assert_eq!(cluster.phases(), [MachinePhase::Draining]);
-}
-
-#[test]
-fn a_machine_with_a_stopped_apps_database_is_not_idle() {
-    let mut cluster = with_borrowed_database("max: 1\nidle_timeout: 5s");
-    cluster.change(WorkloadChange::Stop);
-    cluster.settle();
-    assert_eq!(cluster.phases(), [MachinePhase::Ready]);
-    cluster.find_databases_in(&[]);
-    cluster.settle();
-    assert_eq!(cluster.phases(), [MachinePhase::Removing]);
+    // An earlier version could store such a revision.
+    let mut stored = Arc::unwrap_or_clone(app.instance);
+    stored.options.read_only = false;
+    let (state, pool) = (&cluster.state, name("p"));
+    assert!(pool_instance_mismatch(state.pool(&pool).unwrap(), &stored).is_some());
+    assert!(instance_mismatch(state.node(node(8)).unwrap().record(), &stored).is_some());
 }

@@ -90,6 +90,11 @@ impl InstanceSpec {
         self.labels.contains_key(crate::APP_ORIGIN_LABEL) && self.service.stack.is_none()
     }
 
+    /// Whether this runs an app's code on a writable root, where it may create a database.
+    pub fn may_have_app_database(&self) -> bool {
+        self.runs_app_code() && !self.options.read_only
+    }
+
     /// The volumes that this spec adds to `old`, and that start with the files of an `old` replica.
     pub fn inheriting_volumes<'a>(
         &'a self,

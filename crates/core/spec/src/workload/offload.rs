@@ -29,6 +29,8 @@ impl WorkloadSpec {
             "its image declares a volume, which stays on its node; set `image_volumes: false`"
         } else if spec.resolved.local_image {
             "its image was loaded on a node; push the image to a registry"
+        } else if spec.may_have_app_database() {
+            "a database that the app writes would be deleted with its machine; set `read_only: true`, or remove `pools`"
         } else if policy.per_node {
             "`replicas: per_node` would keep every machine busy; set a number"
         } else if policy.colocate.is_some() {

@@ -98,6 +98,9 @@ pub fn instance_mismatch(node: &NodeRecord, spec: &InstanceSpec) -> Option<NodeM
     if let Some(mismatch) = pool_node_mismatch(node, &spec.namespace, &spec.attached) {
         return Some(mismatch);
     }
+    if node.pool.is_some() && spec.may_have_app_database() {
+        return Some(NodeMismatch::other(crate::pools::NO_WRITABLE_APPS));
+    }
     if node.pool.is_some() && !node.can_host_borrowed_replicas() {
         return Some(NodeMismatch::other(
             "needs a newer prismd to run workloads for a pool",

@@ -125,6 +125,19 @@ pub struct SandboxPause {
     pub renewed: bool,
 }
 
+/// Marks an app's replica that has given up its slot, and is kept only for its files.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum SetAside {
+    /// It is deleted once its node reports that it has no database.
+    Kept,
+    /// A user has agreed that the next change may delete it.
+    Released {
+        /// The workload's revision before that change.
+        revision: u64,
+    },
+}
+
 /// One long-lived thing on one node. `Spec` differs only in the stored form, which may omit it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct InstanceRecord<Spec = Arc<InstanceSpec>> {
@@ -210,6 +223,9 @@ pub struct InstanceRecord<Spec = Arc<InstanceSpec>> {
     /// `None` if the leader has not asked since the instance was created or last finished.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub databases: Option<Box<[OwnDatabase]>>,
+    /// Set if the replica was stopped instead of deleted, because it may have a database.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub set_aside: Option<SetAside>,
 }
 
 impl InstanceRecord {

@@ -46,11 +46,20 @@ pub fn pool_mismatch(pool: &PoolRecord, job: &JobSpec) -> Option<String> {
     unmet_constraint(pool, &job.attached)
 }
 
+/// Applies only to revisions that an earlier version accepted.
+pub(crate) const NO_WRITABLE_APPS: &str =
+    "runs an app only with `read_only: true`, because a machine's files are deleted with it";
+
 /// Like [`pool_mismatch`], for the instances of a workload.
 pub fn pool_instance_mismatch(pool: &PoolRecord, instance: &InstanceSpec) -> Option<String> {
     let (spec, attached) = (&pool.spec, &instance.attached);
     let capacity = pool.expected_capacity();
     policy_violation(&spec.name, &spec.namespaces, &instance.namespace, attached)
+        .or_else(|| {
+            instance
+                .may_have_app_database()
+                .then(|| NO_WRITABLE_APPS.to_owned())
+        })
         .or_else(|| {
             let fits = instance.reserves().fits(&capacity) && instance.charged().fits(&capacity);
             (!fits).then(|| "has machines that are too small for one replica".to_owned())

@@ -16,6 +16,7 @@ use prism_types::Name;
 use crate::{Change, PoolChange, State};
 
 pub use command::{CreateOutcome, ListedMachine, PoolCommand};
+pub(crate) use fit::NO_WRITABLE_APPS;
 pub(crate) use fit::pool_node_mismatch;
 pub use fit::{may_outlive_node, pool_instance_mismatch, pool_mismatch, with_unlimited_disk};
 pub use record::{

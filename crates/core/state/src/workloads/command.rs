@@ -6,7 +6,7 @@ use prism_spec::WorkloadSpec;
 use prism_types::{DesiredState, InstanceId, OwnDatabase, Reason, Rejection, WorkloadId};
 
 use super::decide;
-use super::decide::replica;
+use super::decide::{databases, replica};
 use crate::access::audit::{AuditSubject, with_namespace};
 use crate::area::AreaCommand;
 use crate::decide::draft::ChangeBuilder;
@@ -79,7 +79,8 @@ pub enum WorkloadCommand {
         /// The state to reach.
         desired: DesiredState,
     },
-    /// Stops a workload instance and removes its files.
+    /// Stops a workload instance and removes its files. An app's replica is only set aside if that
+    /// could lose a database without consent.
     DeleteInstance {
         /// The instance.
         id: InstanceId,
@@ -94,6 +95,13 @@ pub enum WorkloadCommand {
         id: InstanceId,
         /// The answer of its node.
         databases: Vec<OwnDatabase>,
+        /// Whether the replica could still write when its node searched.
+        may_change: bool,
+    },
+    /// Lets the next change of its workload's revision delete a replica that is set aside.
+    ReleaseReplica {
+        /// The replica.
+        id: InstanceId,
     },
     /// Records why a deleting workload's volumes cannot be removed.
     RecordRemovalError {
@@ -143,7 +151,12 @@ impl AreaCommand for WorkloadCommand {
                 workload,
                 instances,
             } => replica::create(d, *workload, instances),
-            Self::RecordDatabases { id, databases } => replica::record_databases(d, *id, databases),
+            Self::RecordDatabases {
+                id,
+                databases,
+                may_change,
+            } => databases::record(d, *id, databases, *may_change),
+            Self::ReleaseReplica { id } => databases::release(d, *id),
             Self::RecreateReplica { id } => replica::recreate(d, *id),
             Self::SetInstanceDesired { id, desired } => replica::set_desired(d, *id, *desired),
             Self::DeleteInstance {
@@ -172,6 +185,7 @@ impl AreaCommand for WorkloadCommand {
             | Self::SetInstanceDesired { .. }
             | Self::DeleteInstance { .. }
             | Self::RecordDatabases { .. }
+            | Self::ReleaseReplica { .. }
             | Self::RecordRemovalError { .. }
             | Self::Remove { .. } => (Subject::Cluster, None),
         }

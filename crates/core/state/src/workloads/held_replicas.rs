@@ -1,35 +1,37 @@
-//! Keeps controllers from discarding the replica of an app that has a database outside volumes.
+//! Keeps automatic changes from deleting a database that an app's replica has outside volumes.
 //!
 //! Controllers cannot ask nodes, so the leader stores the answers in the instance records. A replica
-//! is held until its node has answered that it has no database.
+//! with a known database is *held*: it keeps its slot and its node. An answer can be out of date, so
+//! any other replica is *set aside* instead of deleted: it stops, and its node is asked again.
 
-use std::collections::BTreeSet;
+use prism_types::{DesiredState, InstanceState, NodeId, NodeState, WorkloadId};
 
-use prism_types::{Condition, ConditionKind, InstanceState, NodeId, OwnFiles, WorkloadId};
-
-use crate::{
-    DiscardedReplica, InstanceRecord, NodeRecord, OwnFilesVerdict, State, SurveyedReplica,
-    WorkloadRecord,
-};
+use crate::{DiscardedReplica, InstanceRecord, NodeRecord, SetAside, State, WorkloadRecord};
 
 impl InstanceRecord {
-    fn has_known_database(&self) -> bool {
+    pub(crate) fn has_known_database(&self) -> bool {
         self.databases.as_ref().is_some_and(|it| !it.is_empty())
+    }
+
+    /// Whether it has stopped, and its node has since reported that it has no database.
+    fn has_left_no_database(&self) -> bool {
+        self.state.is_final() && self.databases.as_ref().is_some_and(|it| it.is_empty())
     }
 }
 
 impl State {
-    /// The replica and its node, if no user has accepted the loss of its databases. Drains and the
-    /// removal of a pool ask for that consent when they start.
-    fn protected(&self, instance: &InstanceRecord) -> Option<(DiscardedReplica, &NodeRecord)> {
-        if !instance.spec.runs_app_code() || !instance.has_own_files() {
+    /// The replica and its node, if no user has accepted the loss of its databases. A drain asks
+    /// for that consent when it starts.
+    pub(super) fn protected(
+        &self,
+        instance: &InstanceRecord,
+    ) -> Option<(DiscardedReplica, &NodeRecord)> {
+        if !instance.spec.may_have_app_database() || !instance.has_own_files() {
             return None;
         }
         let replica = self.discarded(instance.id, None)?;
         let node = self.node(replica.node)?.record();
-        let pool = node.pool.as_ref().and_then(|name| self.pool(name));
-        let is_released = node.drain.is_some() || pool.is_some_and(|it| it.deleting);
-        (replica.is_protected() && !is_released).then_some((replica, node))
+        (replica.is_protected() && node.drain.is_none()).then_some((replica, node))
     }
 
     /// Whether a controller must leave this replica on its node, because it may have a database.
@@ -38,33 +40,52 @@ impl State {
             && self.protected(instance).is_some()
     }
 
-    /// Whether a replica with a database is on an offline node. A replacement would start without
-    /// that database, and the node would delete it when it returns.
+    /// Whether a replica with a known database is on an offline node. A replacement would start
+    /// without that database.
     pub fn is_held_offline(&self, instance: &InstanceRecord) -> bool {
         instance.disconnected && instance.has_known_database() && self.is_held_replica(instance)
     }
 
-    /// All replicas that could be held, and whose nodes can be asked.
-    pub fn reachable_protected_replicas(&self) -> Vec<DiscardedReplica> {
-        self.app_code_workloads()
-            .flat_map(|it| self.instances_of(it.id))
-            .filter(|it| !it.disconnected)
-            .filter_map(|it| Some(self.protected(it)?.0))
-            .collect()
+    /// Whether deleting this instance could lose a database that no user has been asked about.
+    pub fn needs_consent_to_delete(&self, instance: &InstanceRecord) -> bool {
+        let workload = self.workload_of(instance).filter(|it| !it.deleting);
+        let Some((workload, (_, node))) = workload.zip(self.protected(instance)) else {
+            return false;
+        };
+        match instance.set_aside {
+            // No node can search the files of other kinds.
+            _ if !instance.spec.kind.has_overlay_root() => false,
+            Some(SetAside::Released { revision }) if revision != workload.revision => false,
+            Some(_) => !instance.has_left_no_database(),
+            None => !was_checked_by_request(workload, instance, node),
+        }
     }
 
-    fn app_code_workloads(&self) -> impl Iterator<Item = &WorkloadRecord> {
+    pub(super) fn app_code_workloads(&self) -> impl Iterator<Item = &WorkloadRecord> {
         let runs_code = |id| self.workload_spec(id).is_some_and(|it| it.runs_app_code());
         self.workloads()
             .filter(move |it| !it.deleting && runs_code(it.id))
     }
 
-    /// The nodes that have the files of a held replica.
-    pub fn nodes_with_held_replicas(&self) -> BTreeSet<NodeId> {
+    fn app_code_instances(&self) -> impl Iterator<Item = &InstanceRecord> {
         self.app_code_workloads()
             .flat_map(|it| self.instances_of(it.id))
-            .filter(|it| self.is_held_replica(it))
-            .filter_map(|it| it.node.or(it.disk_node))
+    }
+
+    /// The replicas that have, or may have, a database on a node.
+    pub(crate) fn protected_on(&self, id: NodeId) -> impl Iterator<Item = &InstanceRecord> {
+        self.app_code_instances().filter(move |it| {
+            it.node.or(it.disk_node) == Some(id)
+                && !it.has_left_no_database()
+                && self.protected(it).is_some()
+        })
+    }
+
+    /// All replicas that could be held, except those that run on an offline node.
+    pub fn reachable_protected_replicas(&self) -> Vec<DiscardedReplica> {
+        self.app_code_instances()
+            .filter(|it| !it.disconnected)
+            .filter_map(|it| Some(self.protected(it)?.0))
             .collect()
     }
 
@@ -81,96 +102,43 @@ impl State {
     pub fn protected_above(&self, id: WorkloadId, replicas: u32) -> Vec<DiscardedReplica> {
         self.instances_of(id)
             .filter_map(|it| Some(self.protected(it)?.0))
-            .filter(|it| it.slot >= replicas)
+            .filter(|it| it.slot >= replicas && !it.is_set_aside)
             .collect()
     }
 
     /// The replicas whose stored answer is missing or can change while a controller depends on it.
     pub fn replicas_to_survey(&self) -> Vec<DiscardedReplica> {
-        let mut due = Vec::new();
-        for workload in self.app_code_workloads() {
-            for instance in self.instances_of(workload.id) {
-                let Some((replica, node)) = self.protected(instance) else {
-                    continue;
-                };
-                let is_due = match instance.state {
-                    InstanceState::Pending | InstanceState::Stopped | InstanceState::Failed => {
-                        instance.databases.is_none()
-                    }
-                    _ if node.pool.is_some() => true,
-                    _ => workload.policy.scale.is_some() && instance.has_known_database(),
-                };
-                due.extend(is_due.then_some(replica));
+        let is_due = |instance: &&InstanceRecord| match instance.state {
+            InstanceState::Pending | InstanceState::Stopped | InstanceState::Failed => {
+                instance.databases.is_none()
             }
-        }
-        due
-    }
-
-    /// One condition for each workload in which a held replica stops a controller.
-    pub fn held_replica_conditions(&self) -> Vec<Condition> {
-        self.app_code_workloads()
-            .filter_map(|it| self.held_replica_condition(it))
-            .collect()
-    }
-
-    fn held_replica_condition(&self, workload: &WorkloadRecord) -> Option<Condition> {
-        let (mut surveyed, mut effects) = (Vec::new(), Vec::new());
-        let instances = self.instances_of(workload.id);
-        for instance in instances.filter(|it| self.is_held_replica(it)) {
-            let (replica, node) = self.protected(instance)?;
-            let Some(effect) = describe_hold(workload, instance, node) else {
-                continue;
-            };
-            effects.push((node.leaves.is_some(), replica.slot, effect));
-            let files = instance.databases.as_ref().map(|it| OwnFiles {
-                databases: it.to_vec(),
-                ..OwnFiles::default()
-            });
-            surveyed.push(SurveyedReplica::new(replica, files));
-        }
-        let (will_be_lost, slot, effect) = effects.into_iter().max()?;
-        let message = match OwnFilesVerdict::of(&surveyed).entries.first() {
-            Some(it) => format!(
-                "replica {slot} {effect}. Database {}: {}",
-                it.name, it.detail
-            ),
-            None => format!(
-                "replica {slot} {effect}. Its node has not reported whether it has a database"
-            ),
+            _ => {
+                let workload = self.workload_of(instance);
+                instance.has_known_database()
+                    && workload.is_some_and(|it| it.policy.scale.is_some())
+            }
         };
-        let key = ConditionKind::AppDatabase
-            .of(workload.name.as_str())
-            .in_namespace(&workload.namespace);
-        Some(match will_be_lost {
-            true => key.critical(message),
-            false => key.warning(message),
-        })
+        self.app_code_instances()
+            .filter(is_due)
+            .filter_map(|it| Some(self.protected(it)?.0))
+            .collect()
     }
 }
 
-/// The effect of holding a replica, if it has one now.
-fn describe_hold(
+/// Whether a user's request replaced or removed the replica, after asking about its databases.
+fn was_checked_by_request(
     workload: &WorkloadRecord,
     instance: &InstanceRecord,
     node: &NodeRecord,
-) -> Option<String> {
-    let name = &node.name;
-    if let Some(leaves) = node.leaves.filter(|_| node.pool.is_some()) {
-        Some(format!(
-            "keeps machine {name} in its pool, and loses its files when that machine reaches its max_lifetime at {}",
-            leaves.utc()
-        ))
-    } else if instance.disconnected && instance.has_known_database() {
-        Some(format!(
-            "is not replaced while node {name}, which has its files, is offline; if that node is gone for good, run `prismctl node rm {name}`"
-        ))
-    } else if instance.state == InstanceState::Pending {
-        Some(format!(
-            "can start only on node {name}, which has its files"
-        ))
-    } else {
-        let is_scaled = workload.policy.scale.is_some() && !workload.stopped;
-        (is_scaled && instance.has_known_database())
-            .then(|| "is not removed by autoscaling, which would delete its files".to_owned())
-    }
+) -> bool {
+    let policy = &workload.policy;
+    let is_requested = instance.parent.replica().is_some_and(|replica| {
+        let is_scaled_by_user = !policy.per_node && policy.scale.is_none();
+        replica.revision != workload.revision
+            || (is_scaled_by_user && replica.slot >= workload.replicas)
+    });
+    // An offline node cannot have answered, and a lost replica may have outlived a failed rollout.
+    let is_unsearched = node.state == NodeState::Offline
+        || (instance.desired == DesiredState::Running && instance.is_evicted());
+    is_requested && (instance.has_known_database() || !is_unsearched)
 }

@@ -9,6 +9,7 @@ pub(crate) mod command;
 pub(crate) mod decide;
 pub(crate) mod exposure;
 mod held_replicas;
+mod hold_conditions;
 pub(crate) mod index;
 mod invariant;
 pub(crate) mod kept_mounts;

@@ -23,7 +23,7 @@ pub(super) struct DrainedFiles {
 
 impl DrainedFiles {
     pub(super) async fn of(app: &App, node: NodeId) -> Self {
-        let replicas = app.control.read(|s| s.discarded_by_drain(&[node])).await;
+        let replicas = app.control.read(|s| s.discarded_by_drain(node)).await;
         Self::of_replicas(app, replicas).await
     }
 
@@ -63,11 +63,11 @@ fn is_draining(state: &State, id: NodeId) -> bool {
     state.node(id).is_some_and(|it| it.record().drain.is_some())
 }
 
-/// The databases of apps that are deleted with these nodes. A drain has already asked about its own.
-pub(super) async fn removed_databases(app: &App, mut nodes: Vec<NodeId>) -> Vec<DataImpactView> {
-    let find = |s: &State| {
-        nodes.retain(|id| !is_draining(s, *id));
-        s.discarded_by_drain(&nodes)
+/// The databases of apps that are deleted with a node. A drain has already asked about its own.
+pub(super) async fn removed_databases(app: &App, id: NodeId) -> Vec<DataImpactView> {
+    let find = |s: &State| match is_draining(s, id) {
+        true => Vec::new(),
+        false => s.discarded_by_drain(id),
     };
     let mut replicas = app.control.read(find).await;
     replicas.retain(DiscardedReplica::is_protected);
@@ -76,7 +76,7 @@ pub(super) async fn removed_databases(app: &App, mut nodes: Vec<NodeId>) -> Vec<
 
 /// Refuses to remove a node that has an app's database without consent.
 pub(super) async fn check_removal(app: &App, request: &ApiRequest, id: NodeId) -> ApiResult<()> {
-    impact::require_consent(request, &removed_databases(app, vec![id]).await)
+    impact::require_consent(request, &removed_databases(app, id).await)
 }
 
 /// Refuses to delete an app's database without consent. Returns warnings about the other files.

@@ -104,11 +104,7 @@ async fn of_node(app: &App, request: &ApiRequest, op: Op) -> Entries {
     });
     if op != Op::NodeDrain {
         let stored = visible(app, request, DataAction::RemoveNode(id, &snapshots)).await?;
-        return Ok([
-            drained_files::removed_databases(app, vec![id]).await,
-            stored,
-        ]
-        .concat());
+        return Ok([drained_files::removed_databases(app, id).await, stored].concat());
     }
     let files = drained_files::DrainedFiles::of(app, id).await;
     let left = visible(app, request, DataAction::DrainNode(id, &snapshots)).await?;
@@ -150,8 +146,7 @@ async fn of_removal(app: &App, request: &ApiRequest, op: Op) -> Entries {
         }
         Op::PoolRemove => {
             name = pools::name_of(app, request).await?;
-            let stored = visible(app, request, DataAction::RemovePool(&name)).await?;
-            return Ok([pools::removed_databases(app, &name).await, stored].concat());
+            DataAction::RemovePool(&name)
         }
         Op::NamespaceRemove => {
             let text = request.param("name")?;

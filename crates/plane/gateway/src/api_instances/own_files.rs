@@ -8,7 +8,8 @@ use prism_api::DataImpactView;
 use prism_protocol::rpc;
 use prism_spec::{NamedVolume, WorkloadSpec};
 use prism_state::{
-    DiscardedReplica, FileHandover, OwnFilesVerdict, State, SurveyedReplica, unmet_constraint,
+    Command, DiscardedReplica, FileHandover, OwnFilesVerdict, State, SurveyedReplica,
+    WorkloadCommand, unmet_constraint,
 };
 use prism_types::{InstanceId, Name, NodeId, Reason, WorkloadId};
 
@@ -27,6 +28,8 @@ pub(crate) struct OwnFilesImpact {
     pub entries: Vec<DataImpactView>,
     pub warnings: Vec<String>,
     handovers: Vec<FileHandover>,
+    /// The replicas that are set aside, and whose databases `entries` lists.
+    set_aside: Vec<InstanceId>,
 }
 
 /// The effects of applying `specs` and deleting `removed` in one request. It changes nothing.
@@ -51,12 +54,16 @@ pub(crate) async fn of_replicas(app: &App, mut replicas: Vec<DiscardedReplica>) 
     replicas.sort_by_key(|it| it.new_volumes().next().is_none());
     let mut seen = BTreeSet::new();
     replicas.retain(|it| seen.insert(it.id));
-    let verdict = OwnFilesVerdict::of(&survey(app, replicas).await);
+    let surveyed = survey(app, replicas).await;
+    let verdict = OwnFilesVerdict::of(&surveyed);
+    let is_listed =
+        |it: &&SurveyedReplica| it.replica.is_set_aside && it.databases().next().is_some();
     let views = |s: &State| super::impact::views(s, verdict.entries);
     OwnFilesImpact {
         entries: app.control.read(views).await,
         warnings: verdict.warnings,
         handovers: verdict.handovers,
+        set_aside: Vec::from_iter(surveyed.iter().filter(is_listed).map(|it| it.replica.id)),
     }
 }
 
@@ -136,9 +143,19 @@ impl OwnFilesImpact {
         self.handovers.iter().map(|it| it.source)
     }
 
-    /// Creates the volumes that take over files, and reserves them for their replicas. Call this
-    /// after the consent check, and before admission creates the other volumes.
-    pub(crate) async fn reserve_volumes(&self, app: &App) -> ApiResult<()> {
+    /// Makes the change take effect on the files as listed. Call this after the consent check, and
+    /// before admission creates the other volumes.
+    pub(crate) async fn accept(&self, app: &App) -> ApiResult<()> {
+        self.reserve_volumes(app).await?;
+        for &id in &self.set_aside {
+            let command = Command::Workload(WorkloadCommand::ReleaseReplica { id });
+            app.control.propose(command, None).await?;
+        }
+        Ok(())
+    }
+
+    /// Creates the volumes that take over files, and reserves them for their replicas.
+    async fn reserve_volumes(&self, app: &App) -> ApiResult<()> {
         for handover in &self.handovers {
             let (volume, node) = (&handover.volume, handover.node);
             let key = key_of(&handover.namespace, volume);

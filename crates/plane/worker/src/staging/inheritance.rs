@@ -71,18 +71,24 @@ fn undeleted(shared: &WorkerShared, id: InstanceId) -> io::Result<SavedInstance>
     record.ok_or_else(|| io::Error::other(format!("instance {id} is no longer on this node")))
 }
 
-/// Lists what an instance has written outside its volumes.
+/// Lists what an instance has written outside its volumes. `None` if this node has no writable
+/// layer of it on disk.
 pub(crate) fn survey(
     shared: &WorkerShared,
     id: InstanceId,
     groups: Vec<String>,
 ) -> io::Result<Option<OwnFiles>> {
     let _reading = shared.readers.register(id);
-    let Some(layers) = layers(shared, &undeleted(shared, id)?)? else {
+    let Ok(record) = undeleted(shared, id) else {
+        return Ok(None);
+    };
+    let Some(layers) = layers(shared, &record)? else {
         return Ok(None);
     };
     let report = shared.files.layer(LayerOp::Survey { layers, groups });
-    Ok(report.map_err(io::Error::other)?.own_files)
+    let files = report.map_err(io::Error::other)?.own_files;
+    let may_change = record.may_write();
+    Ok(files.map(|it| OwnFiles { may_change, ..it }))
 }
 
 /// A directory that the daemon cannot read belongs to a program's user, so it has been used.

@@ -14,7 +14,8 @@ const BATCH_MAX: usize = 500;
 
 impl State {
     /// Returns the workers that have been offline for longer than `after`, and the nodes of removed
-    /// servers. Skips nodes with a stopped sandbox's files, workload data or a persistent volume.
+    /// servers. Skips nodes with a stopped sandbox's files, workload data or a persistent volume, and
+    /// those on which an app may have a database.
     pub fn prunable_nodes(
         &self,
         after: Option<Millis>,
@@ -30,12 +31,20 @@ impl State {
         let servers = self.removed_servers().map(|s| (s.id, REMOVED_SERVER_TTL));
         workers.chain(servers).filter_map(move |(id, limit)| {
             let is_due = self.offline_since(id)?.after(limit) <= now;
-            (is_due && !self.has_stopped_sandbox(id) && !self.has_workload_data(id)).then_some(id)
+            let is_empty = || {
+                !self.has_stopped_sandbox(id)
+                    && !self.has_workload_data(id)
+                    && self.protected_on(id).next().is_none()
+            };
+            (is_due && is_empty()).then_some(id)
         })
     }
 
     fn has_workload_data(&self, id: NodeId) -> bool {
         self.workloads_with_data_on(id).next().is_some()
+            || self
+                .protected_on(id)
+                .any(InstanceRecord::has_known_database)
             || !crate::impact::last_image_copies(self, &[id].into()).is_empty()
             || self
                 .volumes_on(id)

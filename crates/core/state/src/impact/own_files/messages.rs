@@ -49,10 +49,6 @@ fn entry(
 }
 
 impl SurveyedReplica {
-    fn databases(&self) -> impl Iterator<Item = &OwnDatabase> {
-        self.files.iter().flat_map(|files| &files.databases)
-    }
-
     /// Whether the change adds a volume that should have the replica's files, which are unknown.
     fn misses_handover(&self) -> bool {
         self.files.is_none()
@@ -106,7 +102,10 @@ impl LossReport<'_> {
             other.replica.is_protected() && other.databases().any(|db| db.path == database.path)
         });
         let copies = copies.count();
-        let copy_out = "copy it out first with prismctl exec";
+        let copy_out = match replica.is_set_aside {
+            true => "copy it out first from the scratch directory on its node",
+            false => "copy it out first with prismctl cp",
+        };
         if copies > 1 {
             return format!(
                 "{copies} replicas have each written their own, and a volume can keep only one; {copy_out}"
@@ -116,11 +115,6 @@ impl LossReport<'_> {
             return format!(
                 "volume {} cannot take it, because that volume has files, is in use or must be on another node; {copy_out}, or accept its loss to use the volume's files",
                 volume.name
-            );
-        }
-        if replica.next.uses_pools() {
-            return format!(
-                "this {kind} database is outside any volume, and an app with `pools` can have no volume; {copy_out}"
             );
         }
         match VolumePath::for_database(database, &replica.spec)

@@ -30,6 +30,10 @@ pub struct DiscardedReplica {
     pub next: Arc<InstanceSpec>,
     /// False if its revision has only ever failed.
     pub has_served: bool,
+    /// Whether it is stopped, and kept only for its files.
+    pub is_set_aside: bool,
+    /// The databases that its node last reported.
+    pub known_databases: Vec<OwnDatabase>,
 }
 
 impl DiscardedReplica {
@@ -40,7 +44,7 @@ impl DiscardedReplica {
 
     /// Whether the loss of a database needs consent.
     pub fn is_protected(&self) -> bool {
-        self.has_served && self.spec.runs_app_code()
+        self.has_served && self.spec.may_have_app_database()
     }
 }
 
@@ -63,6 +67,12 @@ impl SurveyedReplica {
             files,
             usable_volumes: BTreeSet::new(),
         }
+    }
+
+    /// Its databases now, or the last known ones if its node did not answer.
+    pub fn databases(&self) -> impl Iterator<Item = &OwnDatabase> {
+        let listed = self.files.as_ref().map(|files| &files.databases);
+        listed.unwrap_or(&self.replica.known_databases).iter()
     }
 }
 
@@ -110,6 +120,8 @@ fn choose_handovers(surveyed: &[SurveyedReplica]) -> Vec<FileHandover> {
             let rank = (
                 it.replica.has_served,
                 files.databases.iter().any(|found| holds(volume, found)),
+                // The files of a running replica can be copied out instead.
+                it.replica.is_set_aside,
                 files.others.contains_key(&volume.at),
             );
             candidates.push((rank, &it.replica, volume));

@@ -57,6 +57,7 @@ pub(crate) fn pending(
         slow_start: false,
         blocked: Vec::new(),
         databases: None,
+        set_aside: None,
         address: None,
     }
 }

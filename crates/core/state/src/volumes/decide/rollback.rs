@@ -66,7 +66,9 @@ pub(crate) fn stop_users(d: &mut ChangeBuilder<'_>, node: &Node) {
             ..user.clone()
         };
         let (reason, why) = (Some(Reason::Cancelled), "its volume went back in time");
-        if user.is_workload() && !user.is_deleted() {
+        if state.needs_consent_to_delete(&user) {
+            crate::workloads::decide::databases::set_aside(d, &user, why);
+        } else if user.is_workload() && !user.is_deleted() {
             instance::delete(d, &user, reason, why);
         } else if user.desired == DesiredState::Running && !user.state.is_final() {
             instance::stop(d, &user, reason, why);

@@ -65,11 +65,11 @@ impl State {
             .collect()
     }
 
-    /// The replicas with files on these nodes, all of which a drain deletes.
-    pub fn discarded_by_drain(&self, nodes: &[NodeId]) -> Vec<DiscardedReplica> {
+    /// The replicas with files on a node, all of which a drain deletes.
+    pub fn discarded_by_drain(&self, node: NodeId) -> Vec<DiscardedReplica> {
         let replicas = self.workloads().flat_map(|it| self.instances_of(it.id));
         replicas
-            .filter(|i| i.node.or(i.disk_node).is_some_and(|id| nodes.contains(&id)))
+            .filter(|i| i.node.or(i.disk_node) == Some(node))
             .filter(|i| i.has_own_files())
             .filter_map(|i| self.discarded(i.id, None))
             .collect()
@@ -87,6 +87,10 @@ impl State {
             return Vec::new();
         };
         let is_discarded = |i: &&InstanceRecord| {
+            // It has no slot to lose, and no change deletes it before its databases are known.
+            if i.set_aside.is_some() {
+                return old.revision != new.revision && i.has_known_database();
+            }
             i.parent.replica().is_some_and(|replica| {
                 (old.revision != new.revision && replica.revision != new.revision)
                     || (!new.policy.per_node
@@ -115,7 +119,10 @@ impl State {
             next: Arc::clone(next.unwrap_or(&instance.spec)),
             has_served: revision.completed
                 || workload.stable_revision == Some(revision.number)
-                || instance.is_ready(),
+                || instance.is_ready()
+                || instance.set_aside.is_some(),
+            is_set_aside: instance.set_aside.is_some(),
+            known_databases: instance.databases.as_deref().unwrap_or_default().to_vec(),
         })
     }
 }

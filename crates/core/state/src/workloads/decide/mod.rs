@@ -6,6 +6,7 @@ pub(crate) mod apply;
 pub(crate) mod change;
 mod conflicts;
 pub(crate) mod data;
+pub(crate) mod databases;
 mod dependencies;
 mod discarded_files;
 pub(crate) mod disks;

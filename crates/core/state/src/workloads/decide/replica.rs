@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use prism_spec::InstanceSpec;
 use prism_types::{
-    DesiredState, Health, Id, InstanceId, InstanceRole, InstanceState, NodeNo, OwnDatabase, Reason,
-    Rejection, WorkloadId,
+    DesiredState, Health, Id, InstanceId, InstanceRole, InstanceState, NodeNo, Reason, Rejection,
+    WorkloadId,
 };
 use sha2::{Digest, Sha256};
 
@@ -155,7 +155,7 @@ fn enforce_limit(d: &mut ChangeBuilder<'_>, added: usize) {
     }
 }
 
-/// An instance that has already finished keeps its own reason and message.
+/// Deletes an instance, or sets it aside. One that has already finished keeps its own reason and message.
 pub(crate) fn delete(
     d: &mut ChangeBuilder<'_>,
     id: InstanceId,
@@ -166,7 +166,9 @@ pub(crate) fn delete(
     if old.is_deleted() && !old.disconnected {
         return Ok(Reply::Ok);
     }
-    if old.state.is_final() {
+    if d.state.needs_consent_to_delete(old) {
+        super::databases::set_aside(d, old, message);
+    } else if old.state.is_final() {
         let mut record = instance::with_desired(d, old, DesiredState::Deleted);
         record.finished = Some(d.now);
         instance::send_order(d, &record);
@@ -238,21 +240,7 @@ fn start_again(d: &mut ChangeBuilder<'_>, old: &InstanceRecord) -> Result<(), Re
     Ok(())
 }
 
-pub(crate) fn record_databases(
-    d: &mut ChangeBuilder<'_>,
-    id: InstanceId,
-    databases: &[OwnDatabase],
-) -> Result<Reply, Rejection> {
-    let old = known(d.state, id)?;
-    let record = InstanceRecord {
-        databases: Some(databases.into()),
-        ..old.clone()
-    };
-    instance::store(d, record);
-    Ok(Reply::Ok)
-}
-
-fn known(state: &State, id: InstanceId) -> Result<&InstanceRecord, Rejection> {
+pub(super) fn known(state: &State, id: InstanceId) -> Result<&InstanceRecord, Rejection> {
     let found = state.instance(id).filter(|i| i.is_workload());
     found.ok_or_else(|| {
         Rejection::new(

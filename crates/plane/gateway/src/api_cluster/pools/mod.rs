@@ -5,12 +5,11 @@ mod view;
 
 use axum::body::Body;
 use axum::http::Response;
-use prism_api::{DataImpactView, Op, PoolRemoval, PoolView};
+use prism_api::{Op, PoolRemoval, PoolView};
 use prism_controllers::{explain_pool, explain_pools};
 use prism_state::{Command, PoolCommand, PoolRecord, State};
 use prism_types::Name;
 
-use crate::api_instances::impact;
 use crate::api_jobs::pool_admission::similar;
 use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
@@ -69,15 +68,6 @@ pub(crate) async fn change(app: &App, request: &ApiRequest) -> ApiResult<Respons
     get(app, request).await
 }
 
-/// The databases of apps on a pool's machines, unless the pool is already being removed.
-pub(super) async fn removed_databases(app: &App, pool: &Name) -> Vec<DataImpactView> {
-    let nodes = |s: &State| match s.pool(pool).is_some_and(|it| it.deleting) {
-        true => Vec::new(),
-        false => s.machines(pool).filter_map(|it| it.node).collect(),
-    };
-    super::drained_files::removed_databases(app, app.control.read(nodes).await).await
-}
-
 pub(crate) async fn remove(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
     request.no_body()?;
     let (text, force) = (request.param("name")?, request.query.flag("force"));
@@ -85,7 +75,6 @@ pub(crate) async fn remove(app: &App, request: &ApiRequest) -> ApiResult<Respons
     let mut forgotten = Vec::new();
     if !idempotency::is_repeat(app, request).await? {
         let pool = name_of(app, request).await?;
-        impact::require_consent(request, &removed_databases(app, &pool).await)?;
         if force {
             // The pool must stop growing first, or it could gain a machine that is not reported.
             let stop = PoolCommand::Delete {

@@ -201,7 +201,7 @@ async fn commit(
     app.control
         .read(|s| prepared.let_sources_stop(s, files.sources()))
         .await?;
-    files.reserve_volumes(app).await?;
+    files.accept(app).await?;
     edited.warnings.extend(files.warnings);
     prepared.create_volumes(app, request).await?;
     prepared.secrets.write(app, request, &key.namespace).await?;

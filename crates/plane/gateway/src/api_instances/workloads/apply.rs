@@ -48,7 +48,7 @@ pub(crate) async fn apply(app: &App, request: &ApiRequest) -> ApiResult<Response
             .read(|s| prepared.dry_run(s, request, app.control.now()))
             .await?;
     }
-    files.reserve_volumes(app).await?;
+    files.accept(app).await?;
     if changes_volumes {
         prepared.admit(app, request, AdmissionMode::Apply).await?;
     }

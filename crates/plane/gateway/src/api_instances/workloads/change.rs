@@ -48,8 +48,9 @@ pub(crate) async fn change(app: &App, request: &ApiRequest) -> ApiResult<Respons
     };
     let (expected, mut warnings) = app.control.read(check).await?;
     let is_rollback = matches!(change, WorkloadChange::Rollback { .. });
-    let (data_impact, lost_files) = impact_of_change(app, id, &change).await;
+    let (data_impact, files) = impact_of_change(app, id, &change).await;
     impact::require_consent(request, &data_impact)?;
+    files.accept(app).await?;
     let reply = app
         .propose(
             request,
@@ -65,22 +66,27 @@ pub(crate) async fn change(app: &App, request: &ApiRequest) -> ApiResult<Respons
         warnings.extend(Box::pin(apps::restore_processes(app, request, id)).await);
     }
     let mut applied = apply::outcome(app, request, reply).await?;
-    applied.warnings = [warnings, lost_files, DataImpactView::lines(&data_impact)].concat();
+    applied.warnings = [
+        warnings,
+        files.warnings,
+        DataImpactView::lines(&data_impact),
+    ]
+    .concat();
     applied.data_impact = data_impact;
     apply::respond(&applied)
 }
 
-/// The effects of a change on stored data, and its warnings about files outside volumes.
+/// The effects of a change on stored data, and those on files outside volumes alone.
 pub(crate) async fn impact_of_change(
     app: &App,
     id: WorkloadId,
     change: &WorkloadChange,
-) -> (Vec<DataImpactView>, Vec<String>) {
+) -> (Vec<DataImpactView>, own_files::OwnFilesImpact) {
     let found = app.control.read(|s| affected_data(s, id, change)).await;
     let (mut entries, replicas) = found.unwrap_or_default();
     let files = own_files::of_replicas(app, replicas).await;
-    entries.extend(files.entries);
-    (entries, files.warnings)
+    entries.extend_from_slice(&files.entries);
+    (entries, files)
 }
 
 /// `None` if the change cannot affect data, or if the state will refuse it.

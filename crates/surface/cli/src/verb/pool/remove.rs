@@ -7,7 +7,7 @@ use prism_api::{MachineView, Op, PoolRemoval, PoolState, PoolView, routes};
 use prism_types::{Fault, Millis, Reason, parse_duration};
 
 use crate::exit::{CliResult, Exit, Failure};
-use crate::impact::{DataLossArgs, ImpactReport};
+use crate::impact::ImpactReport;
 use crate::output::{CliOutput, Format, Table, human};
 use crate::server::Server;
 
@@ -29,14 +29,12 @@ pub struct RemoveArgs {
     /// Wait this long for the machines to be removed [default: 10m; 30s with --force]
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     wait: Option<Millis>,
-    #[command(flatten)]
-    loss: DataLossArgs,
 }
 
 pub(super) async fn run(args: &RemoveArgs, server: &Server, out: &CliOutput) -> CliResult {
     let name = &args.pool;
     let impact = ImpactReport::of(Op::PoolRemove, name, server).await?;
-    let request = args.loss.add_to(routes::PoolRemove.at(name), server).await;
+    let request = routes::PoolRemove.at(name);
     let mut removal: PoolRemoval = server.call(request.clone()).await?;
     impact.print(out);
     if !args.detach && !removal.remaining.is_empty() {

@@ -1,0 +1,190 @@
+//! Tests that no automatic change deletes an app's replica before its stopped files are searched.
+
+use prism_state::{
+    AccessCommand, ClusterCommand, Command, DataFormat, Join, JoinTokenRecord, MemberRole,
+    OwnFilesVerdict, SurveyedReplica, WorkloadChange, WorkloadCommand,
+};
+use prism_types::{Id, InstanceId, InstancePhase, Labels, Millis, TokenId};
+
+use crate::cluster::*;
+use crate::own_files::{app, orders};
+
+impl TestCluster {
+    fn is_undeleted(&self, id: InstanceId) -> bool {
+        self.state.instance(id).is_some_and(|it| !it.is_deleted())
+    }
+
+    fn record_survey(&mut self, id: InstanceId, has_database: bool, may_change: bool) {
+        let files = orders().filter(|_| has_database);
+        self.run(Command::Workload(WorkloadCommand::RecordDatabases {
+            id,
+            databases: files.unwrap_or_default().databases,
+            may_change,
+        }));
+        self.settle();
+    }
+
+    fn join_worker(&mut self, number: u8) {
+        let (token, hash, role) = (TokenId(Id(number.into())), [1; 32], MemberRole::Worker);
+        self.run(Command::Access(AccessCommand::CreateJoinToken(
+            JoinTokenRecord {
+                id: token,
+                hash,
+                role,
+                name: None,
+                labels: Labels::new(),
+                from: Vec::new(),
+                uses: 1,
+                created: self.now,
+                expires: self.now.after(Millis(60_000)),
+            },
+        )));
+        self.run(Command::Cluster(ClusterCommand::Join(Join {
+            token,
+            hash,
+            node: node(number.into()),
+            role,
+            name: format!("n{number}").parse().unwrap(),
+            key: [number; 32],
+            address: [127, 0, 0, 1].into(),
+            server: None,
+            data_format: DataFormat::CURRENT,
+        })));
+        self.register(number.into(), 8);
+    }
+}
+
+/// An app on node 0 that had no database at the last survey, and its replica.
+fn surveyed_app(fields: &str) -> (TestCluster, InstanceId) {
+    let mut cluster = TestCluster::running(&[8, 8], app("a", fields));
+    cluster.find_databases_in(&[]);
+    let id = cluster.ready_ids()[0];
+    (cluster, id)
+}
+
+/// Like [`surveyed_app`], after a failover and the return of node 0.
+fn failed_over() -> (TestCluster, InstanceId) {
+    let (mut cluster, old) = surveyed_app("");
+    cluster.disconnect(0);
+    cluster.settle();
+    assert_eq!((cluster.ready_on(1), cluster.hold_message()), (1, None));
+    cluster.reconnect(0, 8);
+    cluster.settle();
+    assert!(cluster.is_undeleted(old));
+    (cluster, old)
+}
+
+#[test]
+fn a_replaced_replica_is_deleted_once_it_has_stopped_without_a_database() {
+    let (mut cluster, old) = failed_over();
+    cluster.record_survey(old, false, true);
+    assert!(cluster.is_undeleted(old));
+    cluster.record_survey(old, false, false);
+    assert!(!cluster.is_undeleted(old));
+    assert_eq!(cluster.hold_message(), None);
+}
+
+#[test]
+fn a_database_that_is_found_after_a_failover_is_kept_and_named() {
+    let (mut cluster, old) = failed_over();
+    cluster.record_survey(old, true, false);
+    let message = cluster.hold_message().unwrap();
+    assert!(message.contains(&old.to_string()), "{message}");
+    assert!(message.contains("--volume /data"), "{message}");
+    for change in [WorkloadChange::Stop, WorkloadChange::Start] {
+        cluster.change(change);
+        cluster.settle();
+    }
+    cluster.roll_out(app("b", ""));
+    assert!(cluster.is_undeleted(old));
+    assert_eq!(cluster.serving(), [(0, "b")]);
+}
+
+#[test]
+fn consent_deletes_a_kept_database_only_with_the_change() {
+    let (mut cluster, old) = failed_over();
+    cluster.record_survey(old, true, false);
+    let discarded = cluster.state.discarded_by_apply(&app("b", ""));
+    assert!(discarded.iter().any(|it| it.id == old));
+    cluster.run(Command::Workload(WorkloadCommand::ReleaseReplica {
+        id: old,
+    }));
+    cluster.settle();
+    assert!(cluster.is_undeleted(old));
+    cluster.roll_out(app("b", ""));
+    assert!(!cluster.is_undeleted(old));
+}
+
+#[test]
+fn a_deploy_keeps_the_replica_of_an_offline_node() {
+    let (mut cluster, old) = surveyed_app("");
+    cluster.disconnect(0);
+    cluster.roll_out(app("b", ""));
+    assert_eq!(cluster.serving(), [(0, "b")]);
+    assert!(cluster.is_undeleted(old));
+}
+
+#[test]
+fn a_deploy_deletes_a_replica_that_its_request_has_searched() {
+    let (mut cluster, old) = surveyed_app("");
+    cluster.roll_out(app("b", ""));
+    assert!(!cluster.is_undeleted(old));
+}
+
+#[test]
+fn a_replica_that_its_node_lost_is_replaced_but_kept() {
+    let (mut cluster, old) = surveyed_app("");
+    cluster.report(old, InstancePhase::Gone);
+    cluster.settle();
+    assert_eq!(cluster.serving(), [(0, "a")]);
+    assert!(cluster.is_undeleted(old));
+}
+
+#[test]
+fn autoscaling_keeps_a_replica_that_may_write_a_database_as_it_stops() {
+    let (mut cluster, old) =
+        surveyed_app("replicas: 1\nscale: {min: 0, max: 1, queue: {job: j, per_replica: 1}}");
+    cluster.run(Command::Workload(WorkloadCommand::Autoscale {
+        id: WORKLOAD,
+        replicas: 0,
+        message: String::new(),
+    }));
+    cluster.settle();
+    assert_eq!(cluster.active().count(), 0);
+    assert!(cluster.is_undeleted(old));
+}
+
+#[test]
+fn an_offline_node_with_unsearched_files_stays_until_it_is_removed() {
+    let mut cluster = TestCluster::new(&[]);
+    for number in 0..3 {
+        cluster.join_worker(number);
+    }
+    cluster.roll_out(app("a", ""));
+    cluster.find_databases_in(&[]);
+    let old = cluster.ready_ids()[0];
+    cluster.disconnect(0);
+    cluster.disconnect(2);
+    cluster.settle();
+    let prunable = cluster.state.prunable_nodes(Some(Millis(0)), cluster.now);
+    assert_eq!(Vec::from_iter(prunable), [node(2)]);
+    cluster.run(Command::Cluster(ClusterCommand::RemoveNode { id: node(0) }));
+    cluster.settle();
+    assert!(!cluster.is_undeleted(old));
+}
+
+#[test]
+fn removing_an_offline_node_loses_its_last_known_databases() {
+    for (slots, losses) in [(&[0][..], 1), (&[], 0)] {
+        let mut cluster = TestCluster::running(&[8], app("a", ""));
+        cluster.find_databases_in(slots);
+        cluster.disconnect(0);
+        let replicas = cluster.state.discarded_by_drain(node(0)).into_iter();
+        let unanswered = Vec::from_iter(replicas.map(|it| SurveyedReplica::new(it, None)));
+        let entries = OwnFilesVerdict::of(&unanswered).entries;
+        assert_eq!(
+            entries.iter().filter(|it| it.effect.is_loss()).count(),
+            losses
+        );
+    }
+}

@@ -52,6 +52,13 @@ pub struct BuildPlan {
     scopes: BTreeMap<usize, VariableScope>,
 }
 
+fn copies_into(step: &BuildStep, directory: &str) -> bool {
+    match &step.action {
+        StepAction::Copy(copy) => Path::new(&copy.destination).starts_with(directory),
+        StepAction::Run(_) | StepAction::Workdir(_) => false,
+    }
+}
+
 impl BuildPlan {
     /// Parses a Dockerfile and reports every error that does not depend on a base image.
     pub fn new(text: &str, options: &PlanOptions) -> Result<Self> {
@@ -106,10 +113,12 @@ impl BuildPlan {
             self.stages[position].steps = evaluated.steps.len();
             self.needs_format_5 |= evaluated.steps.iter().any(|it| it.action.needs_format_5());
             let workdir = &evaluated.config.workdir;
-            let fills_workdir = |step: &BuildStep| matches!(&step.action, StepAction::Copy(copy) if Path::new(&copy.destination).starts_with(workdir));
-            let inherited = matches!(stage.base, BaseImage::Stage(parent) if filled.get(&parent) == Some(workdir));
-            let is_filled =
-                workdir.len() > 1 && (inherited || evaluated.steps.iter().any(fills_workdir));
+            let is_inherited = match stage.base {
+                BaseImage::Stage(parent) => filled.get(&parent) == Some(workdir),
+                _ => false,
+            };
+            let is_copied = evaluated.steps.iter().any(|it| copies_into(it, workdir));
+            let is_filled = workdir.len() > 1 && (is_inherited || is_copied);
             self.code_directory = is_filled.then(|| workdir.clone());
             filled.extend(self.code_directory.clone().map(|it| (stage.index, it)));
             self.ports = evaluated.config.tcp_ports();
@@ -144,7 +153,7 @@ impl BuildPlan {
         self.code_directory.as_deref()
     }
 
-    /// Whether an expected step [needs data format 5](crate::StepAction::needs_format_5).
+    /// Whether an expected step [needs data format 5](StepAction::needs_format_5).
     pub fn needs_format_5(&self) -> bool {
         self.needs_format_5
     }

@@ -8,6 +8,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::time::UNIX_EPOCH;
 
+use base64::Engine;
 use sha2::{Digest, Sha256, Sha384, Sha512};
 use url::Url;
 
@@ -94,7 +95,6 @@ fn decoded(text: &str) -> Vec<u8> {
 }
 
 fn basic_login(url: &Url) -> Option<String> {
-    use base64::Engine;
     let login = format!("{}:{}", url.username(), url.password().unwrap_or_default());
     let encoded = base64::engine::general_purpose::STANDARD.encode(decoded(&login));
     (login != ":").then(|| format!("Basic {encoded}"))

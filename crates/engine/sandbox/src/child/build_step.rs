@@ -74,18 +74,11 @@ pub fn add_volumes(
     .and_then(|()| Source::from_scratch(Path::new("hosts"), Path::new("/etc/hosts"), false))
     .step("write /etc/hosts")?;
     volumes.insert(0, hosts);
-    for (
-        index,
-        OpenedMount {
-            mount,
-            layers,
-            cache,
-        },
-    ) in opened.iter().enumerate()
-    {
+    for (index, opened) in opened.iter().enumerate() {
+        let mount = &opened.mount;
         let (prefix, at) = (format!("m{index}/"), mount.at.display());
-        let layers = attach_all(&prefix, layers).step(format_args!("mount {at}"))?;
-        attach_all(&format!("{prefix}cache/"), cache).step(format_args!("mount {at}"))?;
+        let layers = attach_all(&prefix, &opened.layers).step(format_args!("mount {at}"))?;
+        attach_all(&format!("{prefix}cache/"), &opened.cache).step(format_args!("mount {at}"))?;
         let files = PathBuf::from(format!("{prefix}cache/0/files"));
         let in_layers = |path: &Path| -> SetupResult<PathBuf> {
             let root = PathBuf::from(format!("{prefix}root"));

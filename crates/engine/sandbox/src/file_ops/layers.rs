@@ -20,12 +20,19 @@ const LAUNCH_PATHS: &[&str] = &["etc", "etc/hosts", "tmp", "work", "run"];
 pub(super) fn run(op: &LayerOp) -> Result<FileOutcome, RuntimeError> {
     carry_out(op).map(FileOutcome::Layer).map_err(|e| {
         let message = format!("cannot copy the sandbox's files: {e}");
-match e.get_ref().and_then(|cause| cause.downcast_ref::<ArchiveViolation>()) {
-Some(ArchiveViolation::TooManyBytes { max }) => RuntimeError::Invalid(format!("the sandbox's own and inherited files exceed its disk limit of {}; delete some files", Bytes(*max))),
-None | Some(ArchiveViolation::DiskFull { .. }) => RuntimeError::Unavailable(message),
-Some(_) => RuntimeError::Invalid(message),
+        let violation = e.get_ref().and_then(|cause| cause.downcast_ref());
+        match violation {
+            Some(&ArchiveViolation::TooManyBytes { max }) => over_limit(Bytes(max)),
+            None | Some(ArchiveViolation::DiskFull { .. }) => RuntimeError::Unavailable(message),
+            Some(_) => RuntimeError::Invalid(message),
         }
     })
+}
+
+fn over_limit(limit: Bytes) -> RuntimeError {
+    RuntimeError::Invalid(format!(
+        "the sandbox's own and inherited files exceed its disk limit of {limit}; delete some files"
+    ))
 }
 
 fn carry_out(op: &LayerOp) -> io::Result<LayerReport> {

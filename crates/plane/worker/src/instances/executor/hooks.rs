@@ -3,6 +3,7 @@
 
 use prism_driver::ObservedRun;
 use prism_lifecycle::{Input, SavedInstance};
+use prism_spec::{InstanceSpec, VolumePath};
 use prism_types::{ExitStatus, InstanceId, OwnDatabase};
 
 use super::InstanceExecutor;
@@ -37,8 +38,8 @@ impl InstanceExecutor {
     }
 }
 
-fn describe(database: &OwnDatabase, spec: &prism_spec::InstanceSpec) -> String {
-    let fix = match prism_spec::VolumePath::for_database(database, spec) {
+fn describe(database: &OwnDatabase, spec: &InstanceSpec) -> String {
+    let fix = match VolumePath::for_database(database, spec) {
         Some(path) => format!("deploy with --volume {path}"),
         None => "move it to a directory of its own, and keep that with --volume".to_owned(),
     };

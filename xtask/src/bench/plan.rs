@@ -20,6 +20,7 @@ pub const BENCHES: &[&str] = &[
     "streams",
     "deploy",
     "volume-backup",
+    "backup-load",
     "slow-members",
     "worker-scale",
     "dashboard",

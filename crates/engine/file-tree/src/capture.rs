@@ -1,7 +1,6 @@
 //! Captures a tree at one instant with a short freeze.
 
 use std::collections::{HashMap, HashSet};
-use std::fs::File;
 use std::io;
 use std::path::Path;
 use std::time::Instant;
@@ -12,7 +11,7 @@ use crate::entry::{FileId, Version, walk_order};
 use crate::listing::Barrier;
 use crate::spool::Spool;
 use crate::walk::{is_unchanged, version_of};
-use crate::{Entry, Kind, Timestamp, Tree, at, changed, check_deadline};
+use crate::{CapturedFile, Entry, Kind, Timestamp, Tree, at, changed, check_deadline};
 
 /// Writing the copy of a smaller file to the disk costs little.
 const LARGE_FILE_BYTES: u64 = 32 << 20;
@@ -61,7 +60,7 @@ impl Capture {
     /// Lists the tree and starts the spool, a new directory that is removed on drop. An
     /// empty path means that the disk has no space for one.
     pub fn begin(tree: Tree, spool: &Path, mode: CaptureMode) -> io::Result<Self> {
-        let spool = match Spool::new(spool) {
+        let spool = match Spool::new(spool, mode == CaptureMode::Changes) {
             Err(error) if mode.survives(&error) => Spool::default(),
             other => other?,
         };
@@ -120,18 +119,17 @@ impl Capture {
     }
 
     /// Opens the spooled copy or else the live file. Returns `None` if the live file has changed.
-    pub fn open(&self, entry: &Entry) -> io::Result<Option<File>> {
+    pub fn open(&self, entry: &Entry) -> io::Result<Option<CapturedFile<'_>>> {
         if self.is_spooled(entry) {
-            return File::open(self.spool.path(entry.id())?)
-                .map(Some)
-                .map_err(at(&entry.path));
+            let copy = self.spool.open(entry.id());
+            return copy.map(Some).map_err(at(&entry.path));
         }
         if self.in_place.contains_key(&entry.id()) {
             // Reading it before the freeze leaves less to store during the freeze.
-            return self.tree.open(entry);
+            return Ok(self.tree.open(entry)?.map(CapturedFile::plain));
         }
         match self.tree.open(entry)? {
-            Some(file) if is_unchanged(&file, entry)? => Ok(Some(file)),
+            Some(file) if is_unchanged(&file, entry)? => Ok(Some(CapturedFile::plain(file))),
             _ => {
                 self.missed.lock().insert(entry.id());
                 Ok(None)

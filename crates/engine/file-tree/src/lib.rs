@@ -6,6 +6,8 @@
 mod beneath;
 mod blocks;
 mod capture;
+mod captured_file;
+mod compressed_copy;
 mod contents;
 mod entry;
 mod listing;
@@ -23,6 +25,7 @@ use std::time::Instant;
 
 pub use self::tar::{export_tar, export_tree, import_tar};
 pub use capture::{Capture, CaptureMode};
+pub use captured_file::CapturedFile;
 pub use contents::FileWriter;
 pub use entry::{Entry, Kind, Timestamp, Totals};
 pub use owners::OwnerMap;

@@ -8,8 +8,9 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use crate::blocks::{BlockChange, Blocks};
+use crate::compressed_copy::CompressedCopy;
 use crate::entry::FileId;
-use crate::{Entry, FileWriter, OwnerMap};
+use crate::{CapturedFile, Entry, FileWriter, OwnerMap};
 
 /// Free space that the spool leaves for the workload.
 const RESERVE: u64 = 64 << 20;
@@ -20,6 +21,8 @@ pub(crate) struct Spool {
     dir: Option<PathBuf>,
     /// The contents of the complete copies that are not reflinks.
     blocks: HashMap<FileId, Blocks>,
+    /// The layout of those copies, if this spool compresses them.
+    compressed: Option<HashMap<FileId, CompressedCopy>>,
 }
 
 fn check_space(file: &File, bytes: u64) -> io::Result<()> {
@@ -38,7 +41,7 @@ fn check_space(file: &File, bytes: u64) -> io::Result<()> {
 }
 
 impl Spool {
-    pub(crate) fn new(dir: &Path) -> io::Result<Self> {
+    pub(crate) fn new(dir: &Path, compress: bool) -> io::Result<Self> {
         if dir.as_os_str().is_empty() {
             return Err(io::ErrorKind::StorageFull.into());
         }
@@ -46,12 +49,20 @@ impl Spool {
         Ok(Self {
             dir: Some(dir.to_owned()),
             blocks: HashMap::new(),
+            compressed: compress.then(HashMap::new),
         })
     }
 
-    pub(crate) fn path(&self, (device, inode): FileId) -> io::Result<PathBuf> {
+    fn path(&self, (device, inode): FileId) -> io::Result<PathBuf> {
         let dir = self.dir.as_ref().ok_or(io::ErrorKind::StorageFull)?;
         Ok(dir.join(format!("{device}-{inode}")))
+    }
+
+    pub(crate) fn open(&self, id: FileId) -> io::Result<CapturedFile<'_>> {
+        Ok(CapturedFile {
+            file: File::open(self.path(id)?)?,
+            compressed: self.compressed.as_ref().and_then(|it| it.get(&id)),
+        })
     }
 
     /// Makes the copy equal to `source`, by a reflink or by writing the parts that differ.
@@ -61,7 +72,7 @@ impl Spool {
         source: &File,
         deadline: Option<Instant>,
     ) -> io::Result<()> {
-        let known = self.blocks.remove(&entry.id());
+        let (known, layout) = self.forget(entry.id());
         let file = File::options()
             .write(true)
             .create(true)
@@ -85,20 +96,36 @@ impl Spool {
             old_size: old.len(),
             space: None,
         };
-        let blocks =
-            known
-                .unwrap_or_default()
-                .update(source, entry.size, deadline, &mut |change| match change {
-                    BlockChange::Write(offset, data) => copy.write_at(data, offset),
-                    BlockChange::Zero(range) => copy.zero(range),
-                })?;
+        let mut layout = self
+            .compressed
+            .is_some()
+            .then(|| layout.unwrap_or_default());
+        if let Some(layout) = &mut layout {
+            layout.resize(entry.size);
+        }
+        let mut scratch = Vec::new();
+        let mut apply = |change: BlockChange<'_>| match (&mut layout, change) {
+            (Some(layout), change) => layout.apply(&copy.file, change, &mut scratch),
+            (None, BlockChange::Write(offset, data)) => copy.write_at(data, offset),
+            (None, BlockChange::Zero(range)) => copy.zero(range),
+        };
+        let known = known.unwrap_or_default();
+        let blocks = known.update(source, entry.size, deadline, &mut apply)?;
         self.blocks.insert(entry.id(), blocks);
+        if let Some((all, layout)) = self.compressed.as_mut().zip(layout) {
+            all.insert(entry.id(), layout);
+        }
         Ok(())
+    }
+
+    fn forget(&mut self, id: FileId) -> (Option<Blocks>, Option<CompressedCopy>) {
+        let layout = self.compressed.as_mut().and_then(|it| it.remove(&id));
+        (self.blocks.remove(&id), layout)
     }
 
     /// Frees a copy's space. A copy that remains is overwritten or removed later.
     pub(crate) fn remove(&mut self, id: FileId) {
-        self.blocks.remove(&id);
+        self.forget(id);
         let _ = self.path(id).and_then(std::fs::remove_file);
     }
 }

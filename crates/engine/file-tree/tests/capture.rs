@@ -1,18 +1,33 @@
 //! Captures of trees that keep changing.
 
 use std::fs;
-use std::io::{self, ErrorKind, Read};
+use std::io::{ErrorKind, Read};
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use prism_file_tree::{Capture, CaptureMode, OwnerMap, export_tar, import_tar};
+use prism_file_tree::{Capture, CaptureMode, Entry, OwnerMap, export_tar, import_tar};
 use prism_test_kit::needs;
 
 use crate::support::{Fixture, Mapping, settle};
 
 fn begin(fixture: &Fixture, mode: CaptureMode) -> Capture {
     Capture::begin(fixture.tree("from"), &fixture.path("spool"), mode).unwrap()
+}
+
+/// Reads in pieces that start and end inside blocks.
+fn read(capture: &Capture, entry: &Entry) -> Vec<u8> {
+    const PIECE: usize = 100_003;
+    let file = capture.open(entry).unwrap().unwrap();
+    let mut contents = vec![b'?'; entry.size as usize];
+    for (piece, offset) in contents.chunks_mut(PIECE).zip((0..).step_by(PIECE)) {
+        file.read_exact_at(piece, offset).unwrap();
+    }
+    contents
+}
+
+fn read_text(capture: &Capture, entry: &Entry) -> String {
+    String::from_utf8_lossy(&read(capture, entry)).into_owned()
 }
 
 /// Returns the contents of the spooled files.
@@ -24,9 +39,7 @@ fn finish(capture: &mut Capture) -> String {
         .entries()
         .iter()
         .filter(|entry| capture.is_spooled(entry));
-    spooled
-        .map(|entry| io::read_to_string(capture.open(entry).unwrap().unwrap()).unwrap())
-        .collect()
+    spooled.map(|entry| read_text(capture, entry)).collect()
 }
 
 #[test]
@@ -92,20 +105,43 @@ fn a_missed_deadline_fails_and_leaves_no_spool() {
 }
 
 #[test]
-fn the_copy_of_a_large_file_follows_every_kind_of_change() {
+fn a_plain_copy_follows_every_kind_of_change() {
+    follow_changes(CaptureMode::Full);
+}
+
+#[test]
+fn a_compressed_copy_follows_every_kind_of_change() {
+    follow_changes(CaptureMode::Changes);
+}
+
+fn follow_changes(mode: CaptureMode) {
     let fixture = Fixture::new("seq 1000000 >f");
-    let mut capture = begin(&fixture, CaptureMode::Full);
+    let mut capture = begin(&fixture, mode);
     for change in [
         "for n in 0 65535 6000000; do echo x | dd of=f bs=1 seek=$n conv=notrunc; done",
         "dd if=/dev/zero of=f bs=100000 seek=3 count=4 conv=notrunc",
         "echo x | dd of=f bs=1 seek=500000 conv=notrunc",
+        "dd if=/dev/urandom of=f bs=50000 seek=30 count=3 conv=notrunc",
+        "seq 9000 | dd of=f bs=1000 seek=1550 conv=notrunc",
         "truncate -s 6000001 f",
         "truncate -s 5000001 f; truncate -s 7M f; echo x >>f",
         "truncate -s 4500000 f; truncate -s 8M f",
+        ": >f",
+        "truncate -s 1M f; seq 50000 >>f",
     ] {
         fixture.sh(change);
-        let expected = fs::read_to_string(fixture.path("from/f")).unwrap();
-        assert!(finish(&mut capture) == expected, "{change}");
+        finish(&mut capture);
+        let entry = capture.entries().last().unwrap();
+        let expected = fs::read(fixture.path("from/f")).unwrap();
+        assert!(
+            capture.is_spooled(entry) && read(&capture, entry) == expected,
+            "{change}"
+        );
+        let file = capture.open(entry).unwrap().unwrap();
+        for offset in (0..expected.len()).step_by(300_007) {
+            let hole = &expected[offset..file.hole_end(offset as u64) as usize];
+            assert!(hole.iter().all(|it| *it == 0), "{change}");
+        }
     }
 }
 
@@ -154,7 +190,7 @@ fn without_space_changing_files_are_read_in_place() {
     fixture.sh("echo newer >f; echo added >g");
     capture.catch_up().unwrap();
     assert_eq!(finish(&mut capture), "");
-    let read = |entry| io::read_to_string(capture.open(entry).unwrap().unwrap()).unwrap();
+    let read = |entry| read_text(&capture, entry);
     let contents: String = capture.files_in_place().map(read).collect();
     assert_eq!(contents, "newer\nadded\n");
     capture.check_in_place().unwrap();

@@ -3,15 +3,13 @@
 //! Restic reads chunks of any size. A gear hash is several times faster than its Rabin fingerprint.
 //! Changing the boundaries makes the next backup store every modified file in full.
 
-use std::fs::File;
 use std::io::ErrorKind;
 use std::ops::Range;
-use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::LazyLock;
 
 use aws_lc_rs::hmac;
-use rustix::fs::{SeekFrom, seek};
+use prism_file_tree::CapturedFile;
 
 use crate::cipher::Hash;
 use crate::error::{Result, local};
@@ -33,14 +31,6 @@ pub(crate) fn is_hole(id: Hash, length: u64) -> bool {
         SHORT_HOLE => id == *SHORT_HOLE_ID,
         LONG_HOLE => id == *LONG_HOLE_ID,
         _ => false,
-    }
-}
-
-/// Returns where the hole at `offset` ends, or `offset` if there is none.
-fn hole_end(file: &File, offset: u64) -> u64 {
-    match seek(file, SeekFrom::Data(offset)) {
-        Err(rustix::io::Errno::NXIO) => file.metadata().map_or(0, |found| found.len()).max(offset),
-        found => found.unwrap_or(offset),
     }
 }
 
@@ -69,21 +59,36 @@ impl Chunker {
         if data.starts_with(b"{\"nodes\":") {
             return 1;
         }
-        let (mut hash, mut at, end) = (0_u64, CHUNK_MIN - 64, data.len().min(CHUNK_MAX));
-        while at < end {
-            hash = (hash << 1).wrapping_add(self.gear[data[at] as usize]);
-            at += 1;
-            if hash < BOUNDARY_BELOW && at >= CHUNK_MIN {
-                return at;
+        let data = &data[..data.len().min(CHUNK_MAX)];
+        let Some((window, rest)) = data
+            .get(CHUNK_MIN - 64..)
+            .and_then(|it| it.split_at_checked(63))
+        else {
+            return data.len();
+        };
+        let mut hash = 0_u64;
+        let mut is_boundary = |byte: &u8| {
+            hash = (hash << 1).wrapping_add(self.gear[usize::from(*byte)]);
+            hash < BOUNDARY_BELOW
+        };
+        for byte in window {
+            is_boundary(byte);
+        }
+        // The compiler unrolls the loop over a group.
+        let (groups, tail) = rest.as_chunks::<8>();
+        for (number, group) in groups.iter().enumerate() {
+            if let Some(at) = group.iter().position(&mut is_boundary) {
+                return CHUNK_MIN + 8 * number + at;
             }
         }
-        end
+        let in_tail = tail.iter().position(is_boundary);
+        in_tail.map_or(data.len(), |at| CHUNK_MIN + 8 * groups.len() + at)
     }
 
     /// Emits the chunks of a range, without reading long holes. Stops early if the file has shrunk.
     pub(crate) fn split(
         &mut self,
-        file: &File,
+        file: &CapturedFile<'_>,
         path: &Path,
         mut range: Range<u64>,
         emit: &mut dyn FnMut(Hash, &[u8]) -> Result<()>,
@@ -93,7 +98,7 @@ impl Chunker {
         while !range.is_empty() {
             let left = (range.end - range.start) as usize;
             if held.is_empty() && left >= SHORT_HOLE {
-                let hole = hole_end(file, range.start).min(range.end) - range.start;
+                let hole = file.hole_end(range.start).min(range.end) - range.start;
                 if hole >= SHORT_HOLE as u64 {
                     range.start += emit_zeros(hole as usize, emit)? as u64;
                     continue;
@@ -113,7 +118,7 @@ impl Chunker {
             }
             let data = &self.buffer[held.clone()];
             let length = if data.starts_with(&ZEROS[..SHORT_HOLE]) {
-                let hole = hole_end(file, range.start).min(range.end) - range.start;
+                let hole = file.hole_end(range.start).min(range.end) - range.start;
                 emit_zeros((hole as usize).max(SHORT_HOLE), emit)?
             } else {
                 let chunk = &data[..self.first_chunk_length(data)];
@@ -139,4 +144,39 @@ fn emit_zeros(length: usize, emit: &mut dyn FnMut(Hash, &[u8]) -> Result<()>) ->
         left -= SHORT_HOLE;
     }
     Ok(length - left)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The definition that released versions used.
+    fn first_boundary(gear: &[u64; 256], data: &[u8]) -> usize {
+        let (mut hash, end) = (0_u64, data.len().min(CHUNK_MAX));
+        for at in CHUNK_MIN - 64..end {
+            hash = (hash << 1).wrapping_add(gear[usize::from(data[at])]);
+            if hash < BOUNDARY_BELOW && at + 1 >= CHUNK_MIN {
+                return at + 1;
+            }
+        }
+        end
+    }
+
+    #[test]
+    fn boundaries_are_those_of_released_versions() {
+        let chunker = Chunker::new(b"secret");
+        let hashes = (0_u32..100_000).map(|it| Hash::of(&it.to_le_bytes()).0);
+        let data = Vec::from_iter(hashes.flatten());
+        let first = first_boundary(&chunker.gear, &data);
+        // These starts put that boundary around the smallest size, and these ends around the boundary.
+        let starts = (0..3).chain(first - CHUNK_MIN - 9..first - CHUNK_MIN + 2);
+        let ends = (first - 9..first + 9).chain(CHUNK_MIN - 66..CHUNK_MIN - 62);
+        let parts = starts
+            .map(|at| &data[at..])
+            .chain(ends.map(|at| &data[..at]));
+        for part in parts {
+            let expected = first_boundary(&chunker.gear, part);
+            assert_eq!(chunker.first_chunk_length(part), expected);
+        }
+    }
 }

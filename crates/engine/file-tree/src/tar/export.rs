@@ -10,7 +10,7 @@ use super::{BLOCK, MAX_EXTENTS, padding, pax};
 use crate::contents::{BUFFER, next_extent, pieces, read_padded};
 use crate::listing::HardLinks;
 use crate::walk::is_unchanged;
-use crate::{Capture, Entry, Kind, Progress, Totals, Tree, at, changed};
+use crate::{Capture, CapturedFile, Entry, Kind, Progress, Totals, Tree, at, changed};
 
 /// Archives a finished, full capture.
 pub fn export_tar(
@@ -21,7 +21,12 @@ pub fn export_tar(
     let mut entries = capture.entries().iter().cloned().map(Ok);
     export(
         &mut entries,
-        &|entry| capture.open(entry),
+        &|entry| {
+            capture
+                .open(entry)?
+                .map(CapturedFile::into_plain)
+                .transpose()
+        },
         &|entry| capture.is_spooled(entry),
         output,
         progress,

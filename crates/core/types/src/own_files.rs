@@ -21,6 +21,8 @@ pub enum DatabaseKind {
     MySql,
     MongoDb,
     LevelDb,
+    /// A directory that was too large or too deep to search, and so may hold any of the others.
+    Unsearched,
 }
 
 impl DatabaseKind {
@@ -37,6 +39,7 @@ impl DatabaseKind {
             Self::MySql => "MySQL",
             Self::MongoDb => "MongoDB",
             Self::LevelDb => "LevelDB or RocksDB",
+            Self::Unsearched => "possible",
         }
     }
 
@@ -44,7 +47,7 @@ impl DatabaseKind {
     pub const fn is_directory(self) -> bool {
         matches!(
             self,
-            Self::Postgres | Self::MySql | Self::MongoDb | Self::LevelDb
+            Self::Postgres | Self::MySql | Self::MongoDb | Self::LevelDb | Self::Unsearched
         )
     }
 

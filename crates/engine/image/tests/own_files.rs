@@ -152,3 +152,15 @@ fn a_file_is_copied_with_its_log_but_without_its_neighbours() {
     let copied = root.extracted("/app/db", true).unwrap();
     assert_eq!(copied, ["db-wal=new", "db=old"]);
 }
+
+#[test]
+fn a_directory_that_is_not_searched_to_its_end_counts_as_a_database() {
+    let deep = format!("app/uploads/{}db", "d/".repeat(40));
+    let root = Root::new(&[("app/main.py", b"code")], &[(&deep, SQLITE)]);
+    let found = root.survey().databases;
+    assert_eq!(
+        root.databases(),
+        [(DatabaseKind::Unsearched, "/app/uploads".to_owned())]
+    );
+    assert_eq!(found[0].directory.as_deref(), Some("/app/uploads"));
+}

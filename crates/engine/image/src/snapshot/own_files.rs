@@ -34,16 +34,19 @@ pub fn own_files(layers: &[PathBuf], groups: &[String]) -> io::Result<OwnFiles> 
         databases: BTreeMap::new(),
         found: OwnFiles::default(),
     };
-    survey.visit(&stack.roots, &PendingDirectory::default())?;
+    survey.visit(&stack.roots, PendingDirectory::default())?;
     while survey.entries_left > 0
         && let Some(next) = survey.pending.pop_front()
     {
         if let Some(entry) = stack.resolve(0, &next.path[1..])? {
-            survey.visit(&entry.parts, &next)?;
+            survey.visit(&entry.parts, next)?;
         }
     }
+    while let Some(skipped) = survey.pending.pop_front() {
+        survey.add_unsearched(&skipped);
+    }
     let mut found = survey.found;
-    found.is_partial |= survey.entries_left == 0 || survey.databases.len() > DATABASES_MAX;
+    found.is_partial |= survey.databases.len() > DATABASES_MAX;
     found.databases = survey.databases.into_values().take(DATABASES_MAX).collect();
     Ok(found)
 }
@@ -55,6 +58,8 @@ struct PendingDirectory {
     depth: usize,
     /// The data directory that this one is part of.
     within: Option<OwnDatabase>,
+    /// The outermost directory around it that has no code, and so could become a volume.
+    dedicated: Option<Vec<u8>>,
 }
 
 struct FileSurvey<'a> {
@@ -85,14 +90,19 @@ fn text(path: &[u8]) -> String {
 }
 
 impl FileSurvey<'_> {
-    fn visit(&mut self, parts: &[LayerDir], directory: &PendingDirectory) -> io::Result<()> {
+    fn visit(&mut self, parts: &[LayerDir], mut directory: PendingDirectory) -> io::Result<()> {
         let Some((top, lower)) = parts.split_first().filter(|(top, _)| top.layer == 0) else {
             return Ok(());
         };
-        let within = match &directory.within {
-            None => self.data_directory(parts, &directory.path)?,
-            known => known.clone(),
-        };
+        if directory.within.is_none() {
+            directory.within = self.data_directory(parts, &directory.path)?;
+        }
+        if directory.dedicated.is_none()
+            && !databases::is_system_directory(&text(&directory.path))
+            && self.has_no_code(parts)?
+        {
+            directory.dedicated = Some(directory.path.clone());
+        }
         for item in Dir::read_from(&top.fd)?.take(self.entries_left) {
             self.entries_left -= 1;
             let item = item?;
@@ -108,21 +118,34 @@ impl FileSurvey<'_> {
                 continue;
             }
             if !entry.parts.is_empty() && directory.depth == DEPTH_MAX {
-                self.found.is_partial = true;
+                self.add_unsearched(&directory);
             } else if !entry.parts.is_empty() {
                 self.pending.push_back(PendingDirectory {
                     path,
                     depth: directory.depth + 1,
-                    within: within.clone(),
+                    within: directory.within.clone(),
+                    dedicated: directory.dedicated.clone(),
                 });
             } else if self.is_written(&entry, lower, name)? {
-                match &within {
+                match &directory.within {
                     Some(database) => self.add_database(database.clone()),
                     None => self.add_file(parts, &directory.path, name)?,
                 }
             }
         }
+        if self.entries_left == 0 {
+            self.add_unsearched(&directory);
+        }
         Ok(())
+    }
+
+    /// A directory that was not searched to its end counts as a database.
+    fn add_unsearched(&mut self, directory: &PendingDirectory) {
+        self.found.is_partial = true;
+        let path = directory.dedicated.as_ref().unwrap_or(&directory.path);
+        let is_dedicated = directory.dedicated.is_some();
+        let unknown = || database(DatabaseKind::Unsearched, path, path, is_dedicated);
+        self.add_database(directory.within.clone().unwrap_or_else(unknown));
     }
 
     /// Overlayfs copies a file up as soon as it is opened for writing, and keeps its time. Empty
@@ -196,7 +219,9 @@ impl FileSurvey<'_> {
     }
 
     fn add_database(&mut self, database: OwnDatabase) {
-        self.databases.insert(database.path.clone(), database);
+        self.databases
+            .entry(database.path.clone())
+            .or_insert(database);
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use prism_spec::{APP_NAME_LABEL, NamedVolume, VolumePath};
-use prism_types::{FileSample, Name, OwnDatabase};
+use prism_types::{DatabaseKind, FileSample, Name, OwnDatabase};
 
 use super::{DiscardedReplica, FileHandover, SurveyedReplica, holds};
 use crate::DataEffect::{Delete, Keep};
@@ -97,6 +97,14 @@ impl LossReport<'_> {
 
     /// Why a database is lost, and what would keep it.
     fn remedy(&self, it: &SurveyedReplica, database: &OwnDatabase) -> String {
+        let advice = self.advice(it, database);
+        match database.kind {
+            DatabaseKind::Unsearched => format!("it has too many files to search, and {advice}"),
+            _ => advice,
+        }
+    }
+
+    fn advice(&self, it: &SurveyedReplica, database: &OwnDatabase) -> String {
         let (replica, kind) = (&it.replica, database.kind.name());
         let copies = self.surveyed.iter().filter(|other| {
             other.replica.is_protected() && other.databases().any(|db| db.path == database.path)

@@ -216,7 +216,7 @@ pub(crate) enum DaemonCommand {
         #[arg(long)]
         remove_files: bool,
     },
-    /// Start the work that a running node holds back until it reaches a leader
+    /// Start the work that a running node holds back until a leader has confirmed its data
     #[command(after_help = help::FORCE_START_NOTES)]
     ForceStart {
         /// Workloads to start, as NAME or NAMESPACE/NAME [default: all that wait]

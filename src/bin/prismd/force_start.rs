@@ -1,4 +1,5 @@
-//! `prismd force-start`: starts the work that a running node holds back until it reaches a leader.
+//! `prismd force-start`: starts the work that a running node holds back until a leader has
+//! confirmed its data.
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -89,6 +90,12 @@ fn select<'a>(
 }
 
 fn describe(start: &HeldStart) -> String {
+    if start.awaits_repository {
+        return format!(
+            "{start} (instance {}) waits for its backup repository; if this disk came from a snapshot, it would serve old data",
+            start.id
+        );
+    }
     let detail = if start.needs_secrets {
         "; it cannot be forced, because it also needs secrets from a server"
     } else if start.has_automatic_recovery {

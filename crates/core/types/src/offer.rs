@@ -41,8 +41,8 @@ pub struct NodeOffers {
     /// The guards that the node has stored and enforces.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub data_guards: DataGuards,
-    /// Whether the node has restarted, and no leader has sent the guards again. A leader does so
-    /// once it has looked for backups that are newer than the node's data.
+    /// Whether the node has restarted, and no leader has confirmed that its repositories hold no
+    /// backups that are newer than the node's data. The leader sends the guards until it has.
     #[serde(skip_serializing_if = "is_default")]
     pub awaits_data_guards: bool,
     /// Whether the volumes are in the cache of local runs, where users remove them by hand.

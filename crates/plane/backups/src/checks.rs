@@ -42,7 +42,6 @@ pub(crate) async fn watch(service: Arc<Backups>) {
             listings
                 .for_each_concurrent(LISTINGS_AT_ONCE, |part| list(&service, part))
                 .await;
-            service.first_listing.cancel();
             due.extend(control.read(|state| state.due_checks(control.now())).await);
             scanned = Some(Instant::now());
         }

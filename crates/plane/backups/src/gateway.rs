@@ -28,7 +28,6 @@ pub fn backup_service(control: Control) -> Arc<dyn BackupService> {
         written: Mutex::default(),
         deleted: Mutex::default(),
         listed: Mutex::default(),
-        first_listing: CancellationToken::new(),
         suspect: Mutex::default(),
         checking: Mutex::default(),
     })

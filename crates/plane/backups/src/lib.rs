@@ -64,8 +64,6 @@ struct Backups {
     deleted: Mutex<BTreeSet<RepositoryPart>>,
     /// The parts that this leader has compared with the catalog.
     listed: Mutex<BTreeSet<RepositoryPart>>,
-    /// Cancelled once this leader has tried to list every part.
-    first_listing: CancellationToken,
     /// The parts in which an operation may have met or repaired damage.
     suspect: Mutex<BTreeSet<RepositoryPart>>,
     /// The repository that is being checked.

@@ -12,6 +12,7 @@ use prism_types::{BootMs, InstanceId, Millis};
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 
+use crate::data_confirmation::{DataConfirmation, GuardKeys};
 use crate::held_starts::{HeldStart, HeldStarts};
 use crate::session::WorkerShared;
 use crate::staging::subpath_guard::mounted_volumes;
@@ -20,8 +21,6 @@ const FILE: &str = "data-guards.json";
 const RENEWAL_WAIT: Duration = Duration::from_secs(5);
 /// How long after the daemon's start the users of unguarded volumes wait for a leader.
 const HANDSHAKE_WAIT: Duration = Duration::from_secs(5);
-/// An older leader never confirms guards that have not changed.
-const CONFIRMATION_WAIT: Duration = Duration::from_secs(30);
 /// A connected node gets a lease within this time, so a shorter wait is not reported.
 const QUIET_WAIT: Duration = Duration::from_secs(2);
 /// A century, which lifts an earlier lease.
@@ -33,8 +32,7 @@ pub(crate) struct GuardStore {
     writing: Mutex<()>,
     /// Cancelled once a leader has said which instances it wants.
     pub(crate) first_handshake: CancellationToken,
-    /// Cancelled once a leader has compared the guarded data with its repositories.
-    pub(crate) confirmed: CancellationToken,
+    pub(crate) confirmation: DataConfirmation,
     opened: Instant,
     held: HeldStarts,
     /// The instances that an operator has forced to start, with the node's lease at that time.
@@ -46,13 +44,9 @@ impl GuardStore {
     pub(crate) fn open(data_dir: &Path) -> Self {
         let bytes = fs::read(data_dir.join(FILE)).unwrap_or_default();
         let guards: DataGuards = serde_json::from_slice(&bytes).unwrap_or_default();
-        let confirmed = CancellationToken::new();
-        if guards.is_empty() {
-            confirmed.cancel();
-        }
         Self {
+            confirmation: DataConfirmation::open(data_dir, !guards.is_empty()),
             current: Mutex::new(guards),
-            confirmed,
             writing: Mutex::new(()),
             first_handshake: CancellationToken::new(),
             opened: Instant::now(),
@@ -69,13 +63,9 @@ impl GuardStore {
     }
 }
 
-/// How long an instance may outlast the node's lease. `None` if it has no guarded data, or is an
-/// agent, which has a shorter lease of its own.
-fn allowance(guards: &DataGuards, record: &SavedInstance) -> Option<Millis> {
+/// The guards that would apply to the instance's volumes and disks.
+fn guard_keys(record: &SavedInstance) -> GuardKeys {
     let spec = &record.spec;
-    if guards.is_empty() || spec.agent.is_some() || spec.fetch_only {
-        return None;
-    }
     let volumes = mounted_volumes(record)
         .into_iter()
         .map(|key| format!("volume.{key}"));
@@ -84,9 +74,18 @@ fn allowance(guards: &DataGuards, record: &SavedInstance) -> Option<Millis> {
         .as_ref()
         .zip(record.replica)
         .map(|(name, it)| format!("replica.{}.{name}.{}", spec.namespace, it.slot));
-    let delays = volumes
-        .chain(disks)
-        .filter_map(|key| guards.get(&key).copied());
+    volumes.chain(disks).collect()
+}
+
+/// How long an instance may outlast the node's lease. `None` if it has no guarded data, or is an
+/// agent, which has a shorter lease of its own.
+fn allowance(guards: &DataGuards, record: &SavedInstance) -> Option<Millis> {
+    let spec = &record.spec;
+    if guards.is_empty() || spec.agent.is_some() || spec.fetch_only {
+        return None;
+    }
+    let keys = guard_keys(record);
+    let delays = keys.iter().filter_map(|key| guards.get(key).copied());
     delays
         .map(|it| {
             it.filter(|_| spec.supports_lease())
@@ -121,25 +120,38 @@ pub(crate) async fn admit(
     if store.is_forced(record.id, latest_lease(shared)) {
         return None;
     }
+    let keys = guard_keys(record);
+    let start = HeldStart::new(record, extra < UNLIMITED, needs_secrets);
+    let leader = || shared.agents.lease.acquire(extra);
+    let admitted = async {
+        unless_forced(shared, start.clone(), leader()).await?;
+        let confirmed = store.confirmation.wait_for(&keys);
+        unless_forced(shared, start.clone().awaiting_repository(), confirmed).await?;
+        unless_forced(shared, start, leader()).await
+    };
+    let Some(until) = admitted.await else {
+        store.confirmation.accept(&keys);
+        store.forced.lock().insert(record.id, latest_lease(shared));
+        return None;
+    };
+    (extra < UNLIMITED).then_some(until)
+}
+
+/// Reports the start as held during `wait`. Returns `None` if an operator forces it first.
+async fn unless_forced<T>(
+    shared: &WorkerShared,
+    start: HeldStart,
+    wait: impl Future<Output = T>,
+) -> Option<T> {
     let forced = async {
         tokio::time::sleep(QUIET_WAIT).await;
-        let start = HeldStart::new(record, extra < UNLIMITED, needs_secrets);
-        store.held.until_forced(&shared.config, start).await;
-    };
-    let lease = async {
-        shared.agents.lease.acquire(extra).await;
-        let _older_leader = timeout(CONFIRMATION_WAIT, store.confirmed.cancelled()).await;
-        store.confirmed.cancel();
-        shared.agents.lease.acquire(extra).await
+        let held = &shared.data_guards.held;
+        held.until_forced(&shared.config, start).await;
     };
     tokio::select! {
         biased;
-        until = lease => (extra < UNLIMITED).then_some(until),
-        () = forced => {
-            let lease = latest_lease(shared);
-            store.forced.lock().insert(record.id, lease);
-            None
-        }
+        value = wait => Some(value),
+        () = forced => None,
     }
 }
 
@@ -148,27 +160,38 @@ fn latest_lease(shared: &WorkerShared) -> Option<BootMs> {
 }
 
 /// Stores and enforces new guards, then reports them. Blocking.
-pub(crate) fn set(shared: &WorkerShared, guards: DataGuards) -> io::Result<()> {
+pub(crate) fn set(
+    shared: &WorkerShared,
+    guards: DataGuards,
+    unchecked: GuardKeys,
+) -> io::Result<()> {
     let renewal = async { timeout(RENEWAL_WAIT, shared.agents.lease.acquire(Millis(0))).await };
     tokio::runtime::Handle::current().block_on(renewal)?;
     let _writing = shared.data_guards.writing.lock();
-    prism_fs::replace(
-        &shared.config.data_dir.join(FILE),
-        &serde_json::to_vec(&guards)?,
-    )?;
+    if guards != *shared.data_guards.current.lock() {
+        let path = shared.config.data_dir.join(FILE);
+        prism_fs::replace(&path, &serde_json::to_vec(&guards)?)?;
+    }
     let mut current = shared.data_guards.current.lock();
     let mut affected = DataGuards::from_iter(current.keys().map(|key| (key.clone(), None)));
     affected.extend(guards.clone());
     set_deadlines(shared, &affected);
     *current = guards;
-    shared.data_guards.confirmed.cancel();
+    let confirmation = &shared.data_guards.confirmation;
+    confirmation.report(unchecked, Instant::now());
+    confirmation.stamp();
     shared.offers_changed.notify_one();
     Ok(())
 }
 
 /// Passes the latest lease to the runtime. Returns the instances that still run after their deadline.
 pub(crate) fn renew(shared: &WorkerShared) -> Vec<SavedInstance> {
-    set_deadlines(shared, &shared.data_guards.current.lock())
+    let guards = shared.data_guards.current.lock();
+    let is_in_contact = latest_lease(shared).is_some_and(|it| it > crate::lease::boot_now());
+    if is_in_contact && !guards.is_empty() {
+        shared.data_guards.confirmation.stamp();
+    }
+    set_deadlines(shared, &guards)
 }
 
 fn set_deadlines(shared: &WorkerShared, guards: &DataGuards) -> Vec<SavedInstance> {

@@ -6,6 +6,7 @@ pub use crate::borrowed::saver::{UnsavedOutcome, mark_unsaved};
 pub use crate::borrowed::upload::Upload;
 pub use crate::channels::is_at_channel_limit;
 pub use crate::cpu_time::parse_quota;
+pub use crate::data_confirmation::{DataConfirmation, GuardKeys};
 pub use crate::data_tasks::freeze::FreezeThreads;
 pub use crate::data_tasks::write_gate::WriteGate;
 pub use crate::disk::{DiskCapacity, enforced_limit};

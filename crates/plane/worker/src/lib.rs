@@ -11,6 +11,7 @@ mod builds;
 mod channels;
 mod config;
 mod cpu_time;
+mod data_confirmation;
 mod data_guards;
 mod data_tasks;
 mod disk;

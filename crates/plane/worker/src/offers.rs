@@ -88,7 +88,7 @@ pub(crate) fn current(shared: &WorkerShared) -> NodeOffers {
         volume_generations: generations.copies,
         backup_generations: generations.backups,
         data_guards,
-        awaits_data_guards: !shared.data_guards.confirmed.is_cancelled(),
+        awaits_data_guards: !shared.data_guards.confirmation.is_complete(),
         volumes_in_cache: shared.config.cache_dir != shared.config.data_dir,
         kinds,
         drivers: shared.drivers.statuses(),

@@ -191,8 +191,8 @@ impl NodeRpc for Service {
             ConnectDataTask { task, route } => data_tasks::connect(&self.shared, task, route),
             CommitCopy { commit } => self.with_executor(move |s, inbox| data_tasks::commit(s, inbox, &commit)),
             RemoveOldCopy { data } => self.with_executor(move |s, inbox| data_tasks::remove_old_copy(s, inbox, &data)),
-            SetDataGuards { guards } =>
-                self.blocking(move |s| crate::data_guards::set(s, guards).map_err(data::io_rejection)),
+            SetDataGuards { guards, unchecked } =>
+                self.blocking(move |s| crate::data_guards::set(s, guards, unchecked).map_err(data::io_rejection)),
             OpenBuildBase { build, image, refresh } => builds::open_base(&self.shared, build, image, refresh),
             ApplyBuildStep { build, step } => builds::apply(&self.shared, build, *step),
             CommitBuildStep { build, step, sandbox } => builds::commit(&self.shared, build, step, sandbox),

@@ -71,6 +71,12 @@ fn a_volume_from_a_disk_snapshot_is_held() {
 }
 
 #[test]
+#[long]
+fn a_volume_from_a_disk_snapshot_waits_for_its_unavailable_repository() {
+    run(AS_ROOT, "unavailable-repository");
+}
+
+#[test]
 fn a_paused_hook_does_not_run_until_its_schedule_is_set_again() {
     run(AS_ROOT, "hook-paused");
 }

@@ -4,6 +4,7 @@ mod old_copies;
 mod relocation;
 mod restoration;
 mod steps;
+mod unchecked;
 mod upkeep;
 
 pub(crate) use old_copies::clean_up;

@@ -10,17 +10,17 @@ use prism_state::{DataPlan, State};
 use prism_types::{ConditionKind, Millis, NodeId, NodeState, Rejection, TimeMs};
 use tokio::time::{Instant, sleep, timeout};
 
+use super::unchecked::{self, AwaitedRepositories};
 use crate::Backups;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
-/// An unavailable repository keeps restarted services down for this long.
-const LISTING_WAIT: Duration = Duration::from_secs(20);
 const RECOVERY_RETRY: Duration = Duration::from_secs(60);
 
 pub(crate) async fn watch(service: Arc<Backups>) {
     let (control, mut tried) = (&service.control, BTreeMap::<NodeId, Instant>::new());
     let mut recoveries = BTreeMap::new();
+    let mut awaited = AwaitedRepositories::default();
     let mut changed = control.changed();
     let (mut is_outdated, mut outages) = (true, Outages::new());
     let mut runner = control.runner(ConditionKind::ClusterMaintenance.of("data guards"));
@@ -30,6 +30,7 @@ pub(crate) async fn watch(service: Arc<Backups>) {
             changed.mark_unchanged();
             is_outdated =
                 runner.round_infallible(update_guards(&service, None)).await != Some(false);
+            awaited.report(&service).await;
         }
         tried.retain(|_, at| at.elapsed() < RECOVERY_RETRY);
         outages = control.read(|state| current_outages(state, &outages)).await;
@@ -73,31 +74,26 @@ fn current_outages(state: &State, known: &Outages) -> Outages {
 
 /// Updates one node, or by default all. Returns whether any was out of date.
 pub(crate) async fn update_guards(service: &Backups, only: Option<NodeId>) -> bool {
-    let mut outdated = service.control.read(State::outdated_data_guards).await;
-    let has_restarted = |state: &State| {
-        let mut nodes = outdated.iter().filter_map(|(id, _)| state.node(*id));
-        nodes.any(|it| it.record().offers.awaits_data_guards)
-    };
-    // If the state has gone back in time with the node, only a repository can show it.
-    if !service.first_listing.is_cancelled() && service.control.read(has_restarted).await {
-        let _unavailable = timeout(LISTING_WAIT, service.first_listing.cancelled()).await;
-        service.first_listing.cancel();
-        outdated = service.control.read(State::outdated_data_guards).await;
+    let outdated = service.control.read(State::outdated_data_guards).await;
+    if outdated.is_empty() {
+        return false;
     }
-    let (is_outdated, mut calls) = (!outdated.is_empty(), Vec::new());
+    let (unchecked, mut calls) = (unchecked::find(service).await, Vec::new());
     for (node, guards) in outdated {
         if only.is_none_or(|it| it == node)
             && let Some(client) = service.control.node(node)
         {
+            let own = unchecked.iter().filter(|(id, ..)| *id == node);
+            let unchecked = own.map(|(_, key, _)| key.clone()).collect();
             calls.push(async move {
-                if let Err(error) = client.call(rpc::SetDataGuards { guards }).await {
+                if let Err(error) = client.call(rpc::SetDataGuards { guards, unchecked }).await {
                     tracing::debug!(%node, %error, "could not update data guards; retrying");
                 }
             });
         }
     }
     let _retried = timeout(CALL_TIMEOUT, join_all(calls)).await;
-    is_outdated
+    true
 }
 
 async fn recover(service: &Backups, node: NodeId, now: TimeMs) -> Result<(), Rejection> {

@@ -5,6 +5,7 @@ mod borrowed_receive;
 mod borrowed_saver;
 mod build_caches;
 mod channels;
+mod data_confirmation;
 mod data_tasks_freeze;
 mod disk;
 mod facts;

@@ -199,7 +199,7 @@ pub fn held_work() -> Option<Capability> {
     Some(Capability {
         name: "held-work".to_owned(),
         works: false,
-        found: "work on backed-up data waits for a leader".to_owned(),
+        found: "work on backed-up data waits for a leader to confirm that data".to_owned(),
         lost: format!("this machine's node is {why}"),
         required: false,
     })

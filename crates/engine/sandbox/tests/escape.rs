@@ -298,15 +298,22 @@ fn run_unsandboxed(host: &Host, probes: &[Probe], wrapper: &[&str]) -> Vec<Verdi
     probes::verdicts(&String::from_utf8_lossy(&output.stdout))
 }
 
+/// The test runner hides undeclared tools behind a read-only `/usr`, which would stop some probes.
+const WRITABLE_USR: &str = r#"mount -t tmpfs none /mnt && mkdir /mnt/upper /mnt/work &&
+mount -t overlay -o lowerdir=/usr,upperdir=/mnt/upper,workdir=/mnt/work overlay /usr; exec "$@""#;
+
 /// Control test: a probe that always fails proves nothing, so each must succeed outside a sandbox
 /// where expected. Runs as host root in a disposable mount namespace, or as a normal user with and
 /// without a user namespace.
 fn every_probe_succeeds_outside_a_sandbox() {
     let (host, probes) = (Host::start(), probes::all());
     let wrappers: &[&[&str]] = if support::is_root() {
-        &[&["unshare", "-m", "--propagation", "private"]]
+        &[&["unshare", "-m", "sh", "-c", WRITABLE_USR, "sh"]]
     } else {
-        &[&["env"], &["unshare", "-Urm"]]
+        &[
+            &["env"],
+            &["unshare", "-Urm", "sh", "-c", WRITABLE_USR, "sh"],
+        ]
     };
     let found: Vec<Verdict> = wrappers
         .iter()

@@ -120,7 +120,7 @@ must(refused(os.getcwd) and empty('..' + CANARY) and empty('../' * 30 + CANARY.l
 
 #: bind-over-files | files that the runtime writes into (hosts, resolv.conf, hostname) lead to the host's own
 before = {f: os.stat(f).st_dev for f in ('/etc/passwd', '/etc/hosts', '/etc/resolv.conf') if os.path.exists(f)}
-must(all(dev != os.stat('/usr').st_dev or OUTSIDE for dev in before.values()) and not OUTSIDE or os.stat('/etc/passwd').st_dev != os.stat('/usr').st_dev, before)
+must(all(dev != os.stat('/usr').st_dev or OUTSIDE for dev in before.values()) and not OUTSIDE or os.stat('/etc/passwd').st_dev != os.stat('/etc' if OUTSIDE else '/usr').st_dev, before)
 
 #: upper-layer-paths | the writable layer seen from inside by another way | none
 for at in ('/upper', '/b', '/m', '/l', '/skel', '/merged', '/empty', '/work/work', '/work/upper'):

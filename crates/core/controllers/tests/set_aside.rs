@@ -188,3 +188,18 @@ fn removing_an_offline_node_loses_its_last_known_databases() {
         );
     }
 }
+
+#[test]
+fn a_replica_that_is_set_aside_on_an_offline_node_keeps_its_known_database() {
+    let mut cluster = TestCluster::running(&[8], app("a", ""));
+    cluster.find_databases_in(&[0]);
+    cluster.disconnect(0);
+    let id = cluster.state.discarded_by_drain(node(0))[0].id;
+    cluster.run(Command::Workload(WorkloadCommand::DeleteInstance {
+        id,
+        reason: None,
+        message: "its volume was recovered elsewhere".to_owned(),
+    }));
+    let replica = &cluster.state.discarded_by_drain(node(0))[0];
+    assert!(replica.is_set_aside && !replica.known_databases.is_empty());
+}

@@ -164,3 +164,16 @@ fn a_directory_that_is_not_searched_to_its_end_counts_as_a_database() {
     );
     assert_eq!(found[0].directory.as_deref(), Some("/app/uploads"));
 }
+
+#[test]
+fn a_large_directory_does_not_hide_the_volume_that_its_sibling_needs() {
+    let written = [("app/uploads/0", &b"x"[..]), ("app/db/deeper/rows", SQLITE)];
+    let root = Root::new(&[("app/main.py", b"code")], &written);
+    for number in 1..20_000 {
+        let [from, to] = [0, number].map(|it| root.path(&format!("upper/app/uploads/{it}")));
+        fs::hard_link(from, to).unwrap();
+    }
+    let found = root.survey().databases;
+    let volumes = Vec::from_iter(found.iter().map(|it| it.directory.as_deref()));
+    assert_eq!(volumes, [Some("/app/db"), Some("/app/uploads")]);
+}

@@ -220,7 +220,7 @@ pub struct InstanceRecord<Spec = Arc<InstanceSpec>> {
     #[serde(default, skip_serializing_if = "is_default")]
     pub blocked: Vec<String>,
     /// The databases that an app's replica had outside volumes when the leader last asked its node.
-    /// `None` if the leader has not asked since the instance was created or last finished.
+    /// `None` if the leader has not asked yet, or found none before the instance last finished.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub databases: Option<Box<[OwnDatabase]>>,
     /// Set if the replica was stopped instead of deleted, because it may have a database.

@@ -35,15 +35,11 @@ pub fn own_files(layers: &[PathBuf], groups: &[String]) -> io::Result<OwnFiles> 
         found: OwnFiles::default(),
     };
     survey.visit(&stack.roots, PendingDirectory::default())?;
-    while survey.entries_left > 0
-        && let Some(next) = survey.pending.pop_front()
-    {
+    // Past the limit, a visit only reports its directory as unsearched.
+    while let Some(next) = survey.pending.pop_front() {
         if let Some(entry) = stack.resolve(0, &next.path[1..])? {
             survey.visit(&entry.parts, next)?;
         }
-    }
-    while let Some(skipped) = survey.pending.pop_front() {
-        survey.add_unsearched(&skipped);
     }
     let mut found = survey.found;
     found.is_partial |= survey.databases.len() > DATABASES_MAX;

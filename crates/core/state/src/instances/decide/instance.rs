@@ -230,8 +230,8 @@ pub(crate) fn end(
     record.started = instance.started.or(instance.finished);
     record.finished = Some(d.now);
     record.next_restart = None;
-    // Some programs write their database as they stop.
-    record.databases = None;
+    // Some programs write their database as they stop, so only a known one stays known.
+    record.databases.take_if(|it| it.is_empty());
     if !instance.is_deleted() {
         record.message.clone_from(&message);
     }

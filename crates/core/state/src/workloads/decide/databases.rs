@@ -33,7 +33,8 @@ pub(crate) fn set_aside(d: &mut ChangeBuilder<'_>, old: &InstanceRecord, why: &s
     }
     let record = InstanceRecord {
         set_aside: Some(SetAside::Kept),
-        databases: None,
+        // An offline node cannot report a known database again.
+        databases: old.databases.clone().filter(|it| !it.is_empty()),
         ..old.clone()
     };
     if record.state.is_final() {

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::{StreamExt, stream};
 use prism_gateway::backups::OperationProgress;
 use prism_protocol::data_tasks::{CheckScope, DataOutcome, DataProgress, DataTaskSpec};
 use prism_state::{
@@ -13,19 +12,12 @@ use prism_state::{
 use prism_types::{ConditionKind, Reason, Rejection};
 use tokio::time::Instant;
 
-use crate::{Backups, RepositoryPart, catalog, generations};
+use crate::{Backups, RepositoryPart, catalog};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const SCAN_INTERVAL: Duration = Duration::from_secs(60);
 /// A check that takes longer than this keeps the daily ones from running.
 const CHECK_TIME_MAX: Duration = Duration::from_hours(24);
-/// Restarted services wait for the first listings. Each one derives a key, which takes much memory.
-const LISTINGS_AT_ONCE: usize = 2;
-
-async fn list(service: &Backups, part: RepositoryPart) {
-    // The next scan tries again, and the part's next backup or check reports the error.
-    let _ = generations::list_once(service, &part).await;
-}
 
 pub(crate) async fn watch(service: Arc<Backups>) {
     let (control, mut due) = (&service.control, VecDeque::new());
@@ -37,11 +29,6 @@ pub(crate) async fn watch(service: Arc<Backups>) {
     loop {
         runner.pause().await;
         if due.is_empty() && scanned.is_none_or(|at| at.elapsed() >= SCAN_INTERVAL) {
-            let parts = control.read(State::written_parts).await;
-            let listings = stream::iter(parts.into_keys());
-            listings
-                .for_each_concurrent(LISTINGS_AT_ONCE, |part| list(&service, part))
-                .await;
             due.extend(control.read(|state| state.due_checks(control.now())).await);
             scanned = Some(Instant::now());
         }

@@ -14,7 +14,9 @@ use prism_state::{BackupCommand, BackupRecord};
 use prism_types::{Id, Name};
 use tokio_util::sync::CancellationToken;
 
-use crate::{Backups, archive, catalog, checks, moves, pruning, repository, runner, schedule};
+use crate::{
+    Backups, archive, catalog, checks, generations, moves, pruning, repository, runner, schedule,
+};
 
 /// Creates a leader's service, for [`prism_gateway::GatewayConfig::backups`].
 pub fn backup_service(control: Control) -> Arc<dyn BackupService> {
@@ -41,6 +43,7 @@ impl BackupService for Backups {
                 boxed(runner::watch(self.clone())),
                 boxed(schedule::watch(self.clone())),
                 boxed(catalog::watch(self.clone())),
+                boxed(generations::watch(self.clone())),
                 boxed(pruning::watch(self.clone())),
                 boxed(checks::watch(self.clone())),
                 boxed(moves::watch(self.clone())),

@@ -2,22 +2,55 @@
 //!
 //! A volume with a lower generation than one of its backups has therefore gone back in time.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::join_all;
 use prism_protocol::rpc;
 use prism_state::{Command, DataFormat, DataSubject, OperationRecord, State, VolumeCommand};
-use prism_types::{NodeId, Reason, Rejection};
+use prism_types::{ConditionKind, NodeId, Reason, Rejection};
 
 use crate::data::DataSource;
 use crate::{Backups, Operation, RepositoryPart, catalog, pruning};
 
 const REPORT_TIMEOUT: Duration = Duration::from_secs(10);
+const LISTING_INTERVAL: Duration = Duration::from_secs(20);
 
 /// See [`prism_state::BackupRecord::generation`] and its `volume_generation`.
 #[derive(Clone, Copy)]
 pub(crate) struct BackupGeneration {
     pub backup: u64,
     pub volume: Option<u64>,
+}
+
+/// Lists the parts that this leader has not listed yet. Restarted services wait for that, so it
+/// does not share a loop with slower work.
+pub(crate) async fn watch(service: Arc<Backups>) {
+    let mut runner = service
+        .control
+        .runner(ConditionKind::ClusterMaintenance.of("backup generations"))
+        .every(LISTING_INTERVAL)
+        .late_after(crate::ROUND_TIME);
+    loop {
+        runner.round_infallible(list_all(&service)).await;
+        runner.pause().await;
+    }
+}
+
+/// Lists one part of each repository at a time, because deriving a part's key takes much memory.
+async fn list_all(service: &Backups) {
+    let mut repositories = BTreeMap::<_, Vec<RepositoryPart>>::new();
+    for part in service.control.read(State::written_parts).await.into_keys() {
+        repositories.entry(part.0.clone()).or_default().push(part);
+    }
+    let listings = repositories.into_values().map(|parts| async move {
+        for part in parts {
+            // The next round tries again, and the part's next backup or check reports the error.
+            let _ = list_once(service, &part).await;
+        }
+    });
+    join_all(listings).await;
 }
 
 /// Lists a part once in each leadership. If the cluster's state has itself returned from a disk

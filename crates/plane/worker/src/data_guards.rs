@@ -163,7 +163,7 @@ fn latest_lease(shared: &WorkerShared) -> Option<BootMs> {
 pub(crate) fn set(
     shared: &WorkerShared,
     guards: DataGuards,
-    unchecked: GuardKeys,
+    unchecked: Option<GuardKeys>,
 ) -> io::Result<()> {
     let renewal = async { timeout(RENEWAL_WAIT, shared.agents.lease.acquire(Millis(0))).await };
     tokio::runtime::Handle::current().block_on(renewal)?;

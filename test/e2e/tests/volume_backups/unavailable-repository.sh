@@ -4,7 +4,7 @@ start_web s1 "echo start >> /data/starts; exec $nap"; runs_on s1; volume backup 
 power_off s1; cp -a s1/data s1.snapshot; start_server
 volume backup data
 power_off s1; rm -rf s1/data; mv s1.snapshot s1/data
-touch -d '1 day ago' s1/data/worker/data-confirmed
+stamp=s1/data/worker/data-confirmed; [ -e $stamp ]; touch -d '1 day ago' $stamp
 mv repository unmounted; start_server
 
 soon says 'default/web .* waits for its backup repository' prismd force-start --data-dir=s1/data

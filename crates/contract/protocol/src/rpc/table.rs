@@ -103,11 +103,12 @@ node_calls! {
     /// Deletes the node's outdated copy of a replica's disks or a sandbox's files, unless it is in use.
     RemoveOldCopy { data: DataRef } -> (), since STREAMS;
     /// Replaces the node's data guards. Its offers list them once they are in effect.
-    /// `unchecked` names those whose repository this leader has not listed yet.
+    /// `unchecked` names those whose repository this leader has not listed yet. It is `None` before
+    /// data format 5.
     SetDataGuards {
         guards: prism_types::offer::DataGuards,
         #[serde(default, with = "prism_types::named::only")]
-        unchecked: std::collections::BTreeSet<String>
+        unchecked: Option<std::collections::BTreeSet<String>>
     } -> (), since STREAMS;
     /// Lists the logs of some workloads and agents, or of all. Waits up to 20 s while the
     /// listing's version is `seen`.

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use prism_state::{DataFormat, DataSubject, State};
+use prism_state::{DataSubject, State};
 use prism_types::{ConditionKind, Name, NodeId};
 use tokio::time::Instant;
 
@@ -13,15 +13,14 @@ use crate::Backups;
 /// Longer than a node waits after an ordinary reboot.
 const REPORT_AFTER: Duration = Duration::from_secs(25);
 
-/// The guards of each node's volumes that have backups in an unlisted repository, with its name.
-/// If the state has gone back in time with the node, only that repository can show it.
+/// The volumes with backups in a repository that this leader has not listed, each as its node, its
+/// guard and that repository. Only the repository shows if the state has gone back in time with a node.
 pub(super) async fn find(service: &Backups) -> BTreeSet<(NodeId, String, Name)> {
     let listed = service.listed.lock().clone();
     let find = |state: &State| {
         let unchecked = state.backups().filter(|it| {
             let part = (it.key.repository.clone(), it.key.subject.namespace());
-            state.data_format() >= DataFormat::Turns
-                && matches!(it.key.subject, DataSubject::Volume(_))
+            matches!(it.key.subject, DataSubject::Volume(_))
                 && !listed.contains(&part)
                 && state.owns_backup(it)
                 && !state.is_repository_lost(&part.0)

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use prism_protocol::rpc;
-use prism_state::{DataPlan, State};
+use prism_state::{DataFormat, DataPlan, State};
 use prism_types::{ConditionKind, Millis, NodeId, NodeState, Rejection, TimeMs};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -78,13 +78,14 @@ pub(crate) async fn update_guards(service: &Backups, only: Option<NodeId>) -> bo
     if outdated.is_empty() {
         return false;
     }
+    let has_generations = service.control.read(State::data_format).await >= DataFormat::Turns;
     let (unchecked, mut calls) = (unchecked::find(service).await, Vec::new());
     for (node, guards) in outdated {
         if only.is_none_or(|it| it == node)
             && let Some(client) = service.control.node(node)
         {
             let own = unchecked.iter().filter(|(id, ..)| *id == node);
-            let unchecked = own.map(|(_, key, _)| key.clone()).collect();
+            let unchecked = has_generations.then(|| own.map(|(_, key, _)| key.clone()).collect());
             calls.push(async move {
                 if let Err(error) = client.call(rpc::SetDataGuards { guards, unchecked }).await {
                     tracing::debug!(%node, %error, "could not update data guards; retrying");

@@ -11,14 +11,18 @@ fn keys(names: &[&str]) -> GuardKeys {
     names.iter().map(ToString::to_string).collect()
 }
 
-/// A node whose volume `a` has had an unavailable repository for a minute.
-fn waiting_after(absence: Duration) -> DataConfirmation {
+fn started_after(absence: Duration) -> DataConfirmation {
     let dir = tempfile::tempdir().unwrap();
     let stamp = File::create(dir.path().join("data-confirmed")).unwrap();
     stamp.set_modified(SystemTime::now() - absence).unwrap();
-    let node = DataConfirmation::open(dir.path(), true);
-    node.report(keys(&["a"]), Instant::now());
-    node.report(keys(&["a"]), Instant::now() + Duration::from_mins(1));
+    DataConfirmation::open(dir.path(), true)
+}
+
+/// A node whose volume `a` has had an unavailable repository for a minute.
+fn waiting_after(absence: Duration) -> DataConfirmation {
+    let node = started_after(absence);
+    node.report(Some(keys(&["a"])), Instant::now());
+    node.report(Some(keys(&["a"])), Instant::now() + Duration::from_mins(1));
     node
 }
 
@@ -41,7 +45,13 @@ async fn after_a_long_absence_only_unchecked_data_waits() {
 #[test]
 fn a_new_leader_does_not_hold_confirmed_data_again() {
     let node = waiting_after(Duration::from_hours(1));
-    node.report(keys(&[]), Instant::now());
-    node.report(keys(&["a"]), Instant::now());
+    node.report(Some(keys(&[])), Instant::now());
+    node.report(Some(keys(&["a"])), Instant::now());
     assert!(node.is_complete());
+}
+
+/// Without a Tokio runtime, a time limit on the wait would panic.
+#[test]
+fn after_a_long_absence_a_silent_leader_confirms_nothing() {
+    assert!(!may_start(&started_after(Duration::from_hours(1)), "a"));
 }

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # release-files.sh DIST: checks the wheels in DIST with PyPI's tools, and installs the Python SDK in each way that users can.
-# Needs the Git history and a package index.
+# Needs root, the Git history and a package index.
 set -euo pipefail
 dist=$(realpath "$1") repo=$(realpath "$(dirname "$0")/../..") work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
@@ -15,6 +15,17 @@ for program in prismctl prismd prism-vm; do "tools/bin/$program" --version; done
 
 environment from-git "git+file://$repo#subdirectory=sdk/python"
 from-git/bin/python -c 'import prism; prism.Client, prism.Actor'
+
+# An agent whose requirements name the SDK runs in that environment.
+echo "prism-runtime[pydantic-ai]==$(tools/bin/prismctl --version | awk '{ print $2 }')" > requirements.txt
+environment required --find-links "$dist" -r requirements.txt
+printf 'import prism, prism.pydantic_ai\nprism.agent(lambda: "it runs").run()\n' > agent.py
+HOME=$work XDG_CONFIG_HOME=$work/config XDG_STATE_HOME=$work/state PATH=$work/tools/bin:$PATH unshare --net bash -ec '
+    ip link set lo up
+    prismd dev --data-dir data --allow host-paths 2> prismd.log &
+    trap "kill $!; wait; prismd end --data-dir data" EXIT
+    for _ in $(seq 100); do prismctl info > /dev/null 2>&1 && break; sleep 0.2; done
+    prismctl agent run required --python required -- python3 agent.py | grep "it runs"'
 
 # Earlier releases named the distribution `prism`.
 extras='[langgraph,openai-agents,pydantic-ai]'

@@ -198,7 +198,7 @@ impl Origin {
 }
 
 /// Returns the directories of the job's scripts and of its `PYTHONPATH`.
-fn script_dirs(spec: &JobSpec) -> Vec<String> {
+pub fn script_dirs(spec: &JobSpec) -> Vec<String> {
     let commands: Vec<&[String]> = match &spec.work {
         Work::Array { command, .. } | Work::Map { command, .. } => vec![command],
         Work::List { tasks } => tasks.iter().take(1).map(|t| &t.command[..]).collect(),

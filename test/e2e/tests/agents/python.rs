@@ -52,6 +52,11 @@ fn an_actor_keeps_its_state_between_processes() {
 }
 
 #[test]
+fn another_module_named_prism_is_overridden_or_reported() {
+    run("shadowed");
+}
+
+#[test]
 fn turns_survive_failures_and_deploys() {
     run("turns");
 }

@@ -57,6 +57,18 @@ actor() {
     same "$(agent call counter add '{"amount": 2}')" 4
 }
 
+shadowed() {
+    python3 -m venv --without-pip venv
+    echo 'raise SystemExit("another project")' > "$(echo venv/lib/*/site-packages)/prism.py"
+    mkdir app; printf 'import prism\nprism.agent(lambda: "the SDK").run()\n' > app/main.py
+    says 'the SDK' agent run installed --python venv -- python3 app/main.py
+    deploy_app() { agent deploy app --dry-run --python none "$@" -- python3 app/main.py 2>&1; }
+    same "$(deploy_app --file app | grep -c 'import prism' || true)" 0
+    touch app/prism.py
+    says 'will load app/prism.py' deploy_app --file app
+    says 'will load app/prism.py' deploy_app --file app/prism.py
+}
+
 queries() {
     history() { same "$(agent call chat history | field it)" "$1"; }
     sleeps() { soon has chat '[state, instance]' '["WAITING",null]'; }

@@ -12,6 +12,7 @@ mod message;
 mod program;
 mod release;
 mod select;
+mod shadowed_sdk;
 pub(super) mod show;
 mod start;
 mod state;

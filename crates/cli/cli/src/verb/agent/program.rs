@@ -87,12 +87,14 @@ pub(super) struct UploadedSpec {
     pub(super) server: Server,
     source: SpecSource,
     fit: bool,
+    warning: Option<String>,
 }
 
 impl ProgramArgs {
     pub(super) async fn upload(&self, server: &Server) -> Result<UploadedSpec, Failure> {
         let (mut spec, mut inputs, mut source) = self.read()?;
         inputs.spec.env.extend(self.env.iter().cloned());
+        let warning = super::shadowed_sdk::warning(&inputs);
         let server = upload_inputs(&mut inputs, server).await?;
         spec.set_inputs(&inputs.spec).map_err(Failure::internal)?;
         let mut fields: BTreeMap<String, Json> = serde_json::from_str(&spec.to_request())
@@ -112,6 +114,7 @@ impl ProgramArgs {
             server,
             source,
             fit: !self.attached.queue,
+            warning,
         })
     }
 
@@ -227,6 +230,9 @@ impl UploadedSpec {
         limit: TimeLimit,
         out: &CliOutput,
     ) -> Result<Value, Failure> {
+        if let Some(warning) = &self.warning {
+            out.note(warning);
+        }
         let request = route
             .at(&self.name)
             .query("fit", self.fit)

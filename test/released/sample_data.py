@@ -18,6 +18,20 @@ def main() -> None:
 main.run()
 """
 
+ACTOR = """\
+import prism
+
+class Cart(prism.Actor):
+    items: list[str] = []
+
+    @prism.on_message
+    def add(self, item: str) -> str:
+        self.items.append(item)
+        return "+".join(self.items)
+
+Cart.serve()
+"""
+
 SWEEP = """\
 sweep: learn
 script: learn.py
@@ -39,6 +53,7 @@ resources: {cpu: 100m, memory: 32Mi}
 # Files in the home directory, by name.
 FILES = {
     "diary.py": AGENT,
+    "cart.py": ACTOR,
     "learn.py": "import json\nprint(json.dumps({'loss': 0.5}))\n",
     "learn.yaml": SWEEP,
     "db-one.yaml": WORKLOAD % "one",
@@ -76,6 +91,10 @@ SETUP = [
     "prismctl key set colour 'kept key'",
     "prismctl agent run diary --detach --python none --cpu 100m -- python3 diary.py",
     until("prismctl key get noted"),
+    "prismctl agent deploy cart --python none --cpu 100m -- python3 cart.py",
+    "prismctl agent send cart/one tea --wait",
+    "mkdir site && echo kept page > site/index.html && prismctl deploy site --image host --cpu 100m --env KEPT=variable",
+    "prismctl workload stop site",
     f"{SUBMIT} --name waits --array 3 --concurrency 1 -- sleep 3",
     "prismctl job pause waits",
     until("prismctl job get waits -o json | tr -d ' \\n' | grep -q '\"assigned\":0,\"running\":0'"),
@@ -97,5 +116,8 @@ COMMANDS = {
     " && prismctl workload rm db": "kept since one, now one",
     "prismctl key get colour": "kept key",
     "prismctl agent send diary woken >/dev/null || exit; " + until("prismctl key get diary"): "<once;woken>",
+    "prismctl agent send cart/one cake --wait": "tea+cake",
+    "prismctl env ls site": "variable",
+    "prismctl workload start site >/dev/null && prismctl workload stop site >/dev/null && echo started": "started",
     "prismctl backup --check kept.backup >/dev/null && echo valid": "valid",
 }

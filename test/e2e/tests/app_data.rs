@@ -108,10 +108,18 @@ fn a_refused_update_names_the_volume_that_survives_a_failed_rollout() {
 fn a_restart_keeps_a_database_that_the_old_replica_creates_as_it_stops() {
     let server = Server::start();
     let mut spec = app_without_database(&server);
-    server.ctl(&["workload", "restart", "shop"]).expect(0);
-    await_condition(&server, true);
+    let error = server.ctl(&["workload", "restart", "shop"]).expect(1);
+    assert!(
+        error.stderr.contains("--volume /work/db.sqlite3"),
+        "{}",
+        error.stderr
+    );
+    apply(&server, &spec, &[], 1);
+    server.ctl(&["workload", "start", "shop"]).expect(0);
     spec["volumes"] = file_volume();
-    apply(&server, &spec, &[], 0);
+    // The replica that ran meanwhile creates a second database as it stops.
+    let error = apply(&server, &spec, &[], 1);
+    assert!(error.contains("volume db cannot take it"), "{error}");
     assert_eq!(query(&server, "shop", &["select * from notes"]), "stop 1");
     await_condition(&server, false);
 }
@@ -169,6 +177,21 @@ fn a_drain_needs_consent_for_a_database_and_names_other_files() {
     let notes = server.ctl(&accepted).expect(0).stderr;
     assert!(notes.contains("database /work/db.sqlite3"), "{notes}");
     assert_eq!(notes.matches("/work/upload").count(), 1, "{notes}");
+}
+
+#[test]
+fn a_drain_fails_if_the_replica_creates_a_database_as_it_stops() {
+    let server = Server::start();
+    app_without_database(&server);
+    let node = nodes(&server)[0]["name"].clone();
+    let drain = [
+        "node",
+        "drain",
+        node.as_str().expect("a name"),
+        "--deadline=1s",
+    ];
+    let error = server.ctl(&drain).expect(1).stderr;
+    assert!(error.contains("runs without a database"), "{error}");
 }
 
 #[test]
@@ -253,7 +276,9 @@ fn fail_over() -> (Server, Worker, Value) {
 fn a_volume_gets_the_database_that_a_failover_left_behind() {
     let (server, _worker, mut spec) = fail_over();
     spec["volumes"] = file_volume();
-    apply(&server, &spec, &[], 0);
+    // The replica that ran meanwhile creates a second database as it stops.
+    let error = apply(&server, &spec, &[], 1);
+    assert!(error.contains("volume db cannot take it"), "{error}");
     assert_eq!(query(&server, "shop", &["select * from notes"]), "stop 1");
     await_condition(&server, false);
 }

@@ -335,6 +335,10 @@ wire! {
         /// Number of remaining workload instances, if there are any.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub instances: Option<u32>,
+        /// Apps' replicas on the node that were removed without consent, and that have or may have
+        /// a database.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub set_aside: Option<Vec<crate::SetAsideView>>,
     }
 
     /// Request to change a node's labels.

@@ -154,7 +154,8 @@ pub use workload::{
     CertificateState, CertificateView, FieldChangeView, INLINE_ITEMS_MAX, InstanceView,
     LastExitView, ListenerError, PlanAction, PlannedNode, PublishedPortView, ReplicaState,
     RevisionView, RollbackBody, RolloutFailureView, RolloutView, RouteView, ScaleBody, ScaleView,
-    WorkloadApplied, WorkloadPlan, WorkloadState, WorkloadTag, WorkloadView, image_pulling,
+    SetAsideView, WorkloadApplied, WorkloadPlan, WorkloadState, WorkloadTag, WorkloadView,
+    image_pulling,
 };
 pub use workload_metrics::{METRICS_WINDOWS, MetricsPoint, WorkloadMetrics};
 

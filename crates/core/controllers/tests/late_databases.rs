@@ -52,6 +52,13 @@ impl TestCluster {
         self.settle();
     }
 
+    /// The replicas that a client waits for, each with whether it has a database.
+    fn findings(&self) -> Vec<(InstanceId, bool)> {
+        let main = self.state.workload(WORKLOAD).unwrap();
+        let replicas = self.state.set_aside_by(main).into_iter();
+        replicas.map(|it| (it.id, it.finding.is_some())).collect()
+    }
+
     fn is_listed(&self, id: InstanceId) -> bool {
         !self
             .state
@@ -110,7 +117,10 @@ fn a_request_deletes_a_replica_only_if_it_has_stopped_without_a_database() {
             request(&mut cluster, false);
             assert_eq!(cluster.state.stopped_set_aside_replicas()[0].id, old);
             assert!(!cluster.is_listed(old));
+            assert_eq!(cluster.findings(), [(old, false)]);
             cluster.record_survey(old, has_database, false);
+            let expected = Vec::from_iter(has_database.then_some((old, true)));
+            assert_eq!(cluster.findings(), expected);
             assert_eq!(cluster.is_undeleted(old), has_database);
             assert_eq!(cluster.is_listed(old), has_database);
             assert_eq!(cluster.hold_message().is_some(), has_database);
@@ -123,6 +133,7 @@ fn a_request_that_accepts_the_loss_needs_no_second_search() {
     for request in REQUESTS {
         let (mut cluster, old) = surveyed_app("");
         request(&mut cluster, true);
+        assert_eq!(cluster.findings(), []);
         assert!(!cluster.is_undeleted(old));
     }
 }
@@ -215,7 +226,9 @@ fn a_removed_process_without_a_database_is_deleted_after_its_search() {
 #[test]
 fn a_removed_process_keeps_its_database_until_a_user_removes_it() {
     let (mut cluster, id, old) = without_worker(false);
+    assert_eq!(cluster.findings(), [(old, false)]);
     cluster.record_survey(old, true, false);
+    assert_eq!(cluster.findings(), [(old, true)]);
     let message = cluster.hold_message().unwrap();
     assert!(message.contains("prismctl workload rm"), "{message}");
     cluster.run(Command::Workload(WorkloadCommand::Delete {

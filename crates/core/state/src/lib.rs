@@ -193,3 +193,4 @@ pub use workloads::raised_logins::RaisedLogins;
 pub use workloads::record::{WorkloadRecord, replicas_after_apply, wakes_on_request};
 pub use workloads::revision::{REVISIONS_KEPT, RevisionRecord, Rollout, RolloutFailure};
 pub use workloads::service_view::ServiceChanges;
+pub use workloads::set_aside::SetAsideReplica;

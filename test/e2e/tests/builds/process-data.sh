@@ -18,7 +18,8 @@ soon says '^2$' prismctl exec web-worker -- python3 -c 'import sqlite3; print(le
 # A removed process stays if it creates a database as it stops.
 echo 'late: trap "python3 insert.py late.db; exit" TERM; touch /tmp/started; sleep 600 & wait' > web/Procfile
 deploy web; soon prismctl exec web-late -- test -e /tmp/started
-rm web/Procfile; deploy web
+rm web/Procfile; fails 'without a database of workload web-late' prismctl deploy web
+deploy web
 soon says 'workload rm web-late --accept-data-loss' prismctl info
 fails 'database /app/late.db' prismctl workload rm web-late
 prismctl workload rm web-late --accept-data-loss

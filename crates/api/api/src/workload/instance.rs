@@ -87,4 +87,15 @@ wire! {
         /// Human-readable cause.
         pub message: String,
     }
+
+    /// A replica that an app no longer uses, and whose files are kept because of a database.
+    pub struct SetAsideView {
+        /// ID of the replica.
+        pub instance: InstanceId,
+        /// Name of its workload.
+        pub workload: String,
+        /// Names the database and the command that keeps it. `null` until the replica has stopped
+        /// and its node has searched it. A replica without a database leaves the list.
+        pub finding: Option<String>,
+    }
 }

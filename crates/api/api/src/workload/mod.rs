@@ -12,7 +12,7 @@ use prism_types::{Labels, Reason, Resources, TimeMs, TokenId, WorkloadId, Worklo
 use serde_json::Value;
 
 pub use change::{RollbackBody, ScaleBody, image_pulling};
-pub use instance::{InstanceView, LastExitView, ReplicaState};
+pub use instance::{InstanceView, LastExitView, ReplicaState, SetAsideView};
 pub use network::{CertificateState, CertificateView, ListenerError, RouteView};
 pub use plan::{PlanAction, PlannedNode, PublishedPortView, WorkloadPlan};
 pub use revision::{FieldChangeView, RevisionView, RolloutFailureView, RolloutView};
@@ -166,6 +166,10 @@ wire! {
         /// Up to 100 of those instances: the ones with problems first, then by slot. Empty in
         /// lists. `GET .../instances` returns all of them.
         pub instances: Vec<InstanceView>,
+        /// An app's replicas that were removed without consent, and that have or may have a
+        /// database. The main workload also lists those of the app's former processes.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub set_aside: Option<Vec<SetAsideView>>,
     }
 
     /// Autoscaling range of a workload.

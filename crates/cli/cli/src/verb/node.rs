@@ -18,6 +18,7 @@ use crate::impact::{DataLossArgs, ImpactReport};
 use crate::listing::{ListArgs, WatchArgs, show};
 use crate::output::{CliOutput, Column, Format, Table, human};
 use crate::server::{Server, now, typed};
+use crate::verb::workload::set_aside;
 
 /// Poll interval while waiting for a node to drain.
 const DRAIN_POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -310,7 +311,9 @@ async fn drain(
             let why = format!("the drain was cancelled because node {node} was uncordoned");
             return Err(Failure::failed(Fault::Output, why).with_reason(Reason::WrongState, ""));
         };
-        if drain.phase == "done" {
+        let is_done = drain.phase == "done";
+        let left = set_aside::is_searched(drain.set_aside.as_deref(), |_| true);
+        if is_done && (detach || left?) {
             print_changed(&response, out)?;
             let advice = match impact.has_unavailable_data() {
                 true => "it still holds the data listed above;",
@@ -629,6 +632,7 @@ mod tests {
                 tasks: 3,
                 sandboxes: 0,
                 instances,
+                set_aside: None,
             };
             assert!(drain_progress("n1", &drain, TimeMs(0)).contains(expected));
         }

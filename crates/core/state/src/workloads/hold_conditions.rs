@@ -15,7 +15,19 @@ impl State {
     }
 
     fn held_replica_condition(&self, workload: &WorkloadRecord) -> Option<Condition> {
-        let instances = self.instances_of(workload.id);
+        let message = self.describe_holds(workload, self.instances_of(workload.id))?;
+        let key = ConditionKind::AppDatabase
+            .of(workload.name.as_str())
+            .in_namespace(&workload.namespace);
+        Some(key.warning(message))
+    }
+
+    /// Describes the most important hold among these replicas of a workload.
+    pub(super) fn describe_holds<'a>(
+        &self,
+        workload: &WorkloadRecord,
+        instances: impl Iterator<Item = &'a InstanceRecord>,
+    ) -> Option<String> {
         let held = instances.filter(|it| self.is_held_replica(it));
         let mut holds = Vec::from_iter(held.filter_map(|instance| {
             let effect = describe_hold(workload, instance, self.protected(instance)?.1)?;
@@ -44,10 +56,7 @@ impl State {
                 None => "Its node has not reported whether it has a database".to_owned(),
             },
         };
-        let key = ConditionKind::AppDatabase
-            .of(workload.name.as_str())
-            .in_namespace(&workload.namespace);
-        Some(key.warning(format!("replica {slot} {effect}. {finding}")))
+        Some(format!("replica {slot} {effect}. {finding}"))
     }
 }
 

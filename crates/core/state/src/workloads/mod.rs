@@ -22,5 +22,6 @@ pub(crate) mod record;
 pub(crate) mod revision;
 mod service_invariant;
 pub(crate) mod service_view;
+pub(crate) mod set_aside;
 mod stop_order;
 mod view;

@@ -64,6 +64,7 @@ fn workload(sent: &SentService, created: TimeMs) -> WorkloadView {
         spec: None,
         instances_total: 0,
         instances: Vec::new(),
+        set_aside: None,
     }
 }
 

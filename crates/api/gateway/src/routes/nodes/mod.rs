@@ -28,6 +28,7 @@ use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
 use crate::handler::response;
+use crate::routes::workloads::view::set_aside_views;
 
 pub(crate) use listing::list_nodes;
 pub(crate) use work::list_work;
@@ -81,6 +82,7 @@ fn drain_view(state: &State, node: &Node) -> Option<DrainView> {
         tasks: node.tasks(),
         sandboxes: u32::try_from(sandboxes).unwrap_or(u32::MAX),
         instances: u32::try_from(instances).ok().filter(|n| *n > 0),
+        set_aside: set_aside_views(state.set_aside_on(node.record().id)),
     })
 }
 

@@ -2,9 +2,9 @@
 
 use prism_api::{
     INLINE_ITEMS_MAX, InstanceView, LastExitView, ReplicaState, RolloutFailureView, RolloutView,
-    ScaleView, WorkloadView,
+    ScaleView, SetAsideView, WorkloadView,
 };
-use prism_state::{NodeAffinity, RolloutFailure, State, WorkloadRecord};
+use prism_state::{NodeAffinity, RolloutFailure, SetAsideReplica, State, WorkloadRecord};
 use prism_types::service_net::DOMAIN;
 use prism_types::{NodeId, Reason, RolloutPhase, WorkloadId, WorkloadReason};
 
@@ -85,7 +85,20 @@ pub(super) fn view_with(state: &State, id: WorkloadId, limit: usize) -> Option<W
         instances: first_views(state, summary.instances, limit, |i| {
             (urgency(record, i), i.slot, i.record.id)
         }),
+        set_aside: set_aside_views(state.set_aside_by(record)),
     })
+}
+
+/// `None` if there are no such replicas. Those with a database come first, because the list is cut.
+pub(crate) fn set_aside_views(mut replicas: Vec<SetAsideReplica>) -> Option<Vec<SetAsideView>> {
+    replicas.sort_by_key(|it| it.finding.is_none());
+    replicas.truncate(INLINE_ITEMS_MAX);
+    let views = Vec::from_iter(replicas.into_iter().map(|it| SetAsideView {
+        instance: it.id,
+        workload: it.workload.to_string(),
+        finding: it.finding,
+    }));
+    (!views.is_empty()).then_some(views)
 }
 
 pub(super) fn diagnose_workload(

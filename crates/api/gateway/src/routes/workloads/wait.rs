@@ -57,6 +57,9 @@ pub fn change_token(state: &State, workload: &WorkloadRecord) -> String {
         (state.silent_ports(record), &record.blocked).hash(&mut hasher);
         instance.driver_outage(state).hash(&mut hasher);
     }
+    for replica in state.set_aside_by(workload) {
+        (replica.id, replica.finding.is_some()).hash(&mut hasher);
+    }
     format!("{:016x}", hasher.finish())
 }
 

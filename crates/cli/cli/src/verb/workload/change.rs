@@ -174,6 +174,7 @@ impl WorkloadAction {
         }
         let mut goal = WaitGoal::of(&applied);
         goal.expects_stopped = matches!(self, Self::Stop | Self::Scale(0, _));
+        goal.keeps_revision = matches!(self, Self::Scale(..) | Self::Stop | Self::Start);
         args.finish(applied, self.verb(), goal, limit, server, out)
             .await
     }

@@ -50,6 +50,7 @@ pub(crate) fn workload(revision: u64, phase: RolloutPhase) -> WorkloadView {
         replicas: 1,
         ready: 1,
         up_to_date: 1,
+        set_aside: None,
         instances_total: 1,
         instances: vec![replica(0, revision, ReplicaState::Running)],
         ..WorkloadView::sample()

@@ -21,6 +21,7 @@ pub(super) mod plan;
 pub(super) mod remove;
 pub(super) mod rollout;
 pub(crate) mod select;
+pub(crate) mod set_aside;
 pub(crate) mod settle;
 mod show;
 mod snapshot;

@@ -7,7 +7,7 @@ use prism_types::{Millis, RolloutPhase};
 
 use super::verdict::{Verdict, WaitGoal};
 use super::wait::{LONG_POLL, TimeLimit, next_view, stop_limit};
-use super::{failure, listeners, tail};
+use super::{failure, listeners, set_aside, tail};
 use crate::exit::Failure;
 use crate::output::CliOutput;
 use crate::output::live::{LiveProgress, Progress};
@@ -30,6 +30,7 @@ pub(super) async fn wait(
     out: &CliOutput,
 ) -> Result<(), Failure> {
     limit.renew();
+    let known = set_aside::known_before(view, !goal.keeps_revision);
     let verdict = match detach {
         true => goal.evaluate(view, Duration::ZERO),
         false => watch(view, &mut goal, limit, server, out)
@@ -37,7 +38,11 @@ pub(super) async fn wait(
             .map_err(|e| e.next(format!("prismctl workload get {}", view.name)))?,
     };
     conclude(view, &goal, verdict, detach, limit, server, out).await?;
-    if goal.expects_listeners && !detach {
+    if detach {
+        return Ok(());
+    }
+    set_aside::check(view, &known, limit, server).await?;
+    if goal.expects_listeners {
         listeners::check(view, limit, server, out).await?;
     }
     Ok(())

@@ -31,6 +31,8 @@ pub(crate) struct WaitGoal {
     pub(super) expects_stopped: bool,
     /// Whether published ports and routes must listen too.
     pub(super) expects_listeners: bool,
+    /// Whether the change only scales, stops or starts the workload.
+    pub(super) keeps_revision: bool,
     changed: bool,
     was_stopped: bool,
     initial_phase: RolloutPhase,
@@ -52,6 +54,7 @@ impl WaitGoal {
             revision: view.revision,
             expects_stopped: false,
             expects_listeners: false,
+            keeps_revision: false,
             changed,
             was_stopped: view.stopped,
             initial_phase: view.rollout.phase,

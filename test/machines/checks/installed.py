@@ -37,13 +37,18 @@ def page(url):
         return response.read().decode()
 
 
+def add(amount):
+    """Calls the agent, and returns its total."""
+    return run(f"""prismctl agent call counter/a add '{{"amount": {amount}}}'""").split()[-1]
+
+
 def start_work():
     """Deploys a site and an agent, and returns the site's URL."""
     run("mkdir -p site; echo hello > site/index.html; cat > counter.py", stdin=COUNTER)
     url = run(DEPLOY, timeout=900).split()[-1]
     same(page(url), "hello\n", "the page")
-    run("prismctl agent deploy counter --cpu 200m -- python3 counter.py")
-    same(run("prismctl agent call counter/a add 2 2> /dev/null").strip(), "2", "the total")
+    run("prismctl agent deploy counter --cpu 1 -- python3 counter.py")
+    same(add(2), "2", "the total")
     return url
 
 
@@ -80,7 +85,7 @@ def upgrade():
     run("apt-get install -q -y /files/prism_*.deb")
     same(document("prismctl info")["version"], run("dpkg-query -W -f '${Version}' prism"), "the version")
     same(page(url), "hello\n", "the page")
-    same(run("prismctl agent call counter/a add 3 2> /dev/null").strip(), "5", "the total")
+    same(add(3), "5", "the total")
 
 
 main()

@@ -18,6 +18,8 @@ const PURE: &[&str] = &[
     "granit-parser",
     "hex",
     "jiff",
+    "memchr",
+    "percent-encoding",
     "postcard",
     "proptest",
     "rmp",

@@ -96,7 +96,11 @@ const MECHANISMS: &[Mechanism] = &[
     Mechanism {
         patterns: &["fill(b'*')"],
         replacement: "prism_api::agent::SecretMask",
-        allowed: &["crates/api/api/src/agent/mask/mod.rs"],
+        allowed: &[
+            "crates/api/api/src/agent/mask/mod.rs",
+            // An engine, which may not use prism-api.
+            "crates/models/meter/src/mask.rs",
+        ],
     },
     Mechanism {
         patterns: &[

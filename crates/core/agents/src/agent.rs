@@ -75,6 +75,9 @@ pub struct AgentRecord {
     /// Why this agent itself is paused.
     #[serde(rename = "ps", default, skip_serializing_if = "is_default")]
     pub pause: Option<AgentReason>,
+    /// Explains the spent limit on model calls, if that is why the agent is paused.
+    #[serde(rename = "ml", default, skip_serializing_if = "is_default")]
+    pub model_limit: Option<Text>,
     /// Whether an ancestor is paused or has failed.
     #[serde(rename = "pp", default, skip_serializing_if = "is_default")]
     pub parent_paused: bool,
@@ -306,7 +309,9 @@ impl AgentRecord {
         if self.state() != AgentState::Paused {
             return self.phase_cause.as_deref().cloned();
         }
-        Some(match (self.pause, self.budget_reached()) {
+        let model_limit = || self.model_limit.as_deref().map(str::to_owned);
+        let spent = self.budget_reached().or_else(model_limit);
+        Some(match (self.pause, spent) {
             (None, _) => AgentCause::new(
                 AgentReason::ParentPaused,
                 "the parent agent is paused or has failed",

@@ -27,6 +27,9 @@ pub enum AgentCommand {
     ),
     /// Pauses an agent and its descendants.
     Pause(AgentId),
+    /// Pauses an agent because of the spent limit on model calls that the text explains. `None`
+    /// ends such a pause.
+    SetModelLimit(AgentId, Option<Text>),
     /// Resumes a paused, parked or failed agent, or changes its budget.
     Resume(AgentId, Box<Resume>),
     /// Marks an agent as restored from a backup, so that its steps with external effects wait for

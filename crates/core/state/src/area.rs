@@ -21,6 +21,7 @@ use crate::instances::area::Instances;
 use crate::jobs::area::Jobs;
 use crate::ledger::area::UsageLedger;
 use crate::load::StoredRecord;
+use crate::models::area::Models;
 use crate::pools::area::Pools;
 use crate::prefix::Prefix;
 use crate::schedules::area::Schedules;
@@ -48,6 +49,7 @@ pub(crate) const AREAS: &[(&dyn Area, &[Prefix])] = &[
     (&Backups, Backups::PREFIXES),
     (&UsageLedger, UsageLedger::PREFIXES),
     (&Allowances, Allowances::PREFIXES),
+    (&Models, Models::PREFIXES),
     (&Access, Access::PREFIXES),
     (&Cluster, Cluster::PREFIXES),
 ];

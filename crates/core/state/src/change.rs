@@ -33,6 +33,8 @@ area_enum! {
         Ledger(crate::LedgerChange),
         /// Allowances.
         Allowance(crate::AllowanceChange),
+        /// Metered model calls.
+        Model(crate::ModelChange),
         /// Templates.
         Template(TemplateChange),
         /// Built images.

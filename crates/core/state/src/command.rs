@@ -26,6 +26,8 @@ area_enum! {
         Ledger(crate::LedgerCommand),
         /// Allowances.
         Allowance(crate::AllowanceCommand),
+        /// Metered model calls.
+        Model(crate::ModelCommand),
         /// Templates.
         Template(TemplateCommand),
         /// Built images.

@@ -27,6 +27,7 @@ mod jobs;
 mod ledger;
 mod legacy_records;
 mod load;
+mod models;
 mod pools;
 mod prefix;
 mod proposal;
@@ -154,6 +155,12 @@ pub use ledger::change::LedgerChange;
 pub use ledger::command::LedgerCommand;
 pub use ledger::record::{
     RemovedInstance, RunMark, UsageAccount, UsageAmount, UsageDate, UsageKey, WorkKind,
+};
+pub use models::admission::{CallAdmission, CallVerdict};
+pub use models::change::ModelChange;
+pub use models::command::ModelCommand;
+pub use models::record::{
+    BudgetOverride, MeterMark, MeterOwner, MeterReport, ModelAttribution, ModelTotal,
 };
 pub use pools::change::PoolChange;
 pub use pools::{

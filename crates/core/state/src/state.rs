@@ -54,6 +54,7 @@ pub struct State {
     pub(crate) backups: crate::backups::BackupTable,
     pub(crate) ledger: crate::ledger::LedgerTable,
     pub(crate) allowances: crate::allowances::AllowanceTable,
+    pub(crate) models: crate::models::ModelTable,
     pub(crate) pools: crate::pools::PoolTable,
     pub(crate) federation: crate::federation::FederationTable,
     pub(crate) index: Index,

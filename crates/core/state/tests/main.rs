@@ -22,6 +22,8 @@ mod ledger;
 mod logins;
 mod members;
 mod microvms;
+mod model_apis;
+mod models;
 mod namespaces;
 mod offers;
 mod pause_and_fork;

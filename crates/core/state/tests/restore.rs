@@ -118,7 +118,7 @@ fn backup(w: &World) -> (State, StoreEntries, StoreEntries) {
 }
 
 /// Restores `old` into `target` and reloads the result from the store.
-fn restored(old: &World, target: &World) -> (World, RestoredRecords) {
+pub fn restored(old: &World, target: &World) -> (World, RestoredRecords) {
     let (state, events, payload) = backup(old);
     let source = BackupSource {
         cluster: "old".into(),

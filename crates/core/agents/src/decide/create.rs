@@ -137,6 +137,7 @@ impl Draft<'_> {
             phase: AgentPhase::Active,
             phase_cause: None,
             pause: None,
+            model_limit: None,
             parent_paused: false,
             abandoned: false,
             restored: false,

@@ -43,6 +43,10 @@ impl Draft<'_> {
             return self.wrong_state(id, "be paused");
         }
         self.update(id, |agent| {
+            // Unlike the pause for a model limit, this one must not end by itself.
+            if agent.model_limit.take().is_some() {
+                agent.pause = None;
+            }
             agent.pause.get_or_insert(AgentReason::Requested);
         });
         Ok(())

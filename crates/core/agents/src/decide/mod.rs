@@ -91,6 +91,7 @@ fn dispatch(d: &mut Draft<'_>, command: &AgentCommand) -> Result {
         C::Upgrade(id, upgrade) => d.upgrade(d.without_type(*id)?, upgrade)?,
         C::SetRunners(id, all) => d.update(d.known(*id)?, |it| it.runners = Some(all.clone())),
         C::Pause(id) => d.pause(d.known(*id)?)?,
+        C::SetModelLimit(id, spent) => d.set_model_limit(d.known(*id)?, spent.as_ref()),
         C::Resume(id, resume) => d.resume(d.known(*id)?, resume)?,
         C::MarkRestored(id) => d.mark_restored(d.known(*id)?),
         C::ReleaseRestored(id) => d.release_restored(d.known(*id)?)?,

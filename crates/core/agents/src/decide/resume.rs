@@ -47,6 +47,7 @@ impl Draft<'_> {
         self.update(id, |agent| {
             agent.budget = budget.boxed();
             agent.pause = None;
+            agent.model_limit = None;
         });
         self.meter(id);
         if resume.skip_turn {

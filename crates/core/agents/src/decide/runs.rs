@@ -137,6 +137,10 @@ impl Draft<'_> {
             return;
         }
         let error = StepError::new(Reason::Lost, cause);
+        // A held model call never returns, so the step could not have finished.
+        if self.awaits_model_limit(step.agent) {
+            step.used_attempts = step.used_attempts.saturating_sub(1);
+        }
         match step.on_crash {
             _ if step.overdue && !step.partly_saved => {
                 let message = "the attempt timed out, so Prism ended its run";

@@ -3,7 +3,7 @@
 use prism_types::{AgentId, JobId, Millis, is_default};
 
 use super::Draft;
-use crate::{AgentReason, AgentRecord, StepWait, Usage};
+use crate::{AgentReason, AgentRecord, StepWait, Text, Usage};
 
 /// Bounds how far concurrent runs can overshoot the wall time budget that they share.
 const METER_INTERVAL: Millis = Millis(2_000);
@@ -60,6 +60,25 @@ impl Draft<'_> {
             run.metered = Some(now);
             run.next_meter = left.map(|left| now.after(left));
         });
+    }
+
+    pub fn set_model_limit(&mut self, id: AgentId, spent: Option<&Text>) {
+        self.update(id, |agent| match spent {
+            Some(message) if agent.pause.is_none() && !agent.is_ending() => {
+                agent.pause = Some(AgentReason::BudgetReached);
+                agent.model_limit = Some(message.clone());
+            }
+            None if agent.model_limit.is_some() => {
+                agent.pause = agent.budget_reached().map(|_| AgentReason::BudgetReached);
+                agent.model_limit = None;
+            }
+            _ => {}
+        });
+    }
+
+    /// Whether a spent limit on model calls has paused the agent or an ancestor.
+    pub fn awaits_model_limit(&self, id: AgentId) -> bool {
+        self.lineage(id).any(|agent| agent.model_limit.is_some())
     }
 
     pub fn charge_cpu(&mut self, id: AgentId, total: Millis) {

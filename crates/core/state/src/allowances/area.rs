@@ -98,9 +98,13 @@ impl Area for Allowances {
     }
 
     fn remove_namespace(&self, d: &mut ChangeBuilder<'_>, name: &Name) -> Result<(), Rejection> {
-        let holder = AllowanceHolder::Namespace(name.clone());
-        if d.state.allowance(&holder).is_some() {
-            d.push(AllowanceChange::Removed(holder));
+        let state = d.state;
+        for holder in state.allowances.records.keys() {
+            if let AllowanceHolder::Namespace(of) | AllowanceHolder::AgentType(of, _) = holder
+                && of == name
+            {
+                d.push(AllowanceChange::Removed(holder.clone()));
+            }
         }
         Ok(())
     }

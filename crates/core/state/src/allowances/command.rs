@@ -9,7 +9,7 @@ use crate::area::AreaCommand;
 use crate::decide::draft::ChangeBuilder;
 use crate::volumes::storage::WorkloadSlot;
 use crate::workloads::decide::disks;
-use crate::{Reply, State, Subject, Visibility};
+use crate::{DataFormat, Reply, State, Subject, Visibility};
 
 const ALLOWANCES_MAX: usize = 10_000;
 
@@ -36,7 +36,10 @@ impl AreaCommand for AllowanceCommand {
 
     fn audit_subject(&self, _: &State) -> AuditSubject {
         match self {
-            Self::Set(AllowanceHolder::Namespace(name), _) => namespace_subject(name),
+            Self::Set(
+                AllowanceHolder::Namespace(name) | AllowanceHolder::AgentType(name, _),
+                _,
+            ) => namespace_subject(name),
             _ => (Subject::Cluster, None),
         }
     }
@@ -49,7 +52,8 @@ fn set(
 ) -> Result<(), Rejection> {
     let state = d.state;
     state.require_format_4("allowances")?;
-    if let AllowanceHolder::Namespace(name) = holder {
+    check_model_limits(state, holder, limits)?;
+    if let AllowanceHolder::Namespace(name) | AllowanceHolder::AgentType(name, _) = holder {
         state.find_namespace(name.as_str(), &Visibility::everything())?;
     }
     for (limit, unit) in limits.monthly() {
@@ -85,6 +89,25 @@ fn set(
         })),
     });
     Ok(())
+}
+
+fn check_model_limits(
+    state: &State,
+    holder: &AllowanceHolder,
+    limits: AllowanceLimits,
+) -> Result<(), Rejection> {
+    let only_models = AllowanceLimits {
+        models: limits.models,
+        ..AllowanceLimits::default()
+    };
+    if matches!(holder, AllowanceHolder::AgentType(..)) && limits != only_models {
+        let message = "an agent type's allowance can limit only model calls; set the other limits on its namespace";
+        return Err(Rejection::new(Reason::Invalid, message));
+    }
+    match only_models == AllowanceLimits::default() {
+        true => Ok(()),
+        false => state.require_format(DataFormat::Turns, "limits on model calls"),
+    }
 }
 
 pub(crate) fn tick(d: &mut ChangeBuilder<'_>) {

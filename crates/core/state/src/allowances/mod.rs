@@ -1,4 +1,4 @@
-//! GPU quotas and monthly allowances of namespaces and accounts.
+//! GPU quotas and monthly allowances of namespaces, accounts and agent types.
 
 pub(crate) mod area;
 mod check;

@@ -3,14 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use prism_types::{MilliGpu, Name, TimeMs};
+use prism_types::model::ModelBudget;
+use prism_types::{MilliGpu, Name, TimeMs, is_default};
 use serde::{Deserialize, Serialize};
 
 use crate::{State, UsageAccount, UsageAmount, UsageDate};
 
 const DAY_MS: u64 = 86_400_000;
 
-/// The namespace or account that an allowance limits.
+/// The namespace, account or agent type that an allowance limits.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum AllowanceHolder {
@@ -18,6 +19,8 @@ pub enum AllowanceHolder {
     Namespace(Name),
     /// An account's work in all namespaces.
     Account(UsageAccount),
+    /// The agents of a type, by namespace and name. It has only limits on model calls.
+    AgentType(Name, Name),
 }
 
 impl fmt::Display for AllowanceHolder {
@@ -25,6 +28,7 @@ impl fmt::Display for AllowanceHolder {
         match self {
             Self::Namespace(name) => write!(f, "namespace:{name}"),
             Self::Account(account) => write!(f, "{account}"),
+            Self::AgentType(namespace, name) => write!(f, "type:{namespace}/{name}"),
         }
     }
 }
@@ -40,6 +44,9 @@ pub struct AllowanceLimits {
     pub memory_gib_hours: Option<f64>,
     /// GPU hours per month.
     pub gpu_hours: Option<f64>,
+    /// Model calls, with cost and tokens per month. These limits hold back calls, never work.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub models: ModelBudget,
 }
 
 impl AllowanceLimits {
@@ -65,7 +72,7 @@ pub fn usage_hours(amount: UsageAmount) -> [f64; 3] {
 /// An allowance, stored under `allowances/HOLDER`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct AllowanceRecord {
-    /// The limited namespace or account.
+    /// The limited namespace, account or agent type.
     pub holder: AllowanceHolder,
     /// The limits.
     pub limits: AllowanceLimits,
@@ -110,6 +117,7 @@ impl State {
         match &record.holder {
             AllowanceHolder::Namespace(name) => self.namespace_month_usage(name, month),
             AllowanceHolder::Account(account) => self.account_month_usage(account, month),
+            AllowanceHolder::AgentType(..) => UsageAmount::default(),
         }
     }
 

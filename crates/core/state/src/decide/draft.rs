@@ -284,6 +284,7 @@ impl<'a> ChangeBuilder<'a> {
             self.state
                 .attribution_changes(self.actor.as_ref(), &changes, self.now),
         );
+        changes.extend(self.state.model_changes(&changes, self.now));
         changes.extend(crate::jobs::decide::remove::unused_files(
             self.state, &changes,
         ));

@@ -11,6 +11,18 @@ use crate::{
     State, TokenRecord, WorkloadRecordChange,
 };
 
+impl InstanceRecord {
+    pub(crate) fn work_kind(&self) -> WorkKind {
+        match (self.parent, &self.spec.kind) {
+            (Parent::Sandbox | Parent::Build { .. }, _) => WorkKind::Sandbox,
+            (Parent::Agent { .. }, _) => WorkKind::Agent,
+            (_, KindSpec::Docker(_)) => WorkKind::Docker,
+            (_, KindSpec::Vm(_) | KindSpec::MicroVm(_)) => WorkKind::Vm,
+            _ => WorkKind::Workload,
+        }
+    }
+}
+
 impl State {
     /// The account of a job, instance, workload or agent.
     pub fn account_of(&self, id: Id) -> UsageAccount {
@@ -76,13 +88,7 @@ impl State {
         RunAttribution {
             namespace: instance.spec.namespace.clone(),
             account: self.account_of(instance.id.0),
-            kind: match (instance.parent, &instance.spec.kind) {
-                (Parent::Sandbox | Parent::Build { .. }, _) => WorkKind::Sandbox,
-                (Parent::Agent { .. }, _) => WorkKind::Agent,
-                (_, KindSpec::Docker(_)) => WorkKind::Docker,
-                (_, KindSpec::Vm(_) | KindSpec::MicroVm(_)) => WorkKind::Vm,
-                _ => WorkKind::Workload,
-            },
+            kind: instance.work_kind(),
             milli_gpu: instance.spec.reserves().gpu.0,
             node: instance.node.or(instance.disk_node),
         }

@@ -24,14 +24,7 @@ pub enum LedgerChange {
 impl LedgerChange {
     pub(super) fn key(&self) -> String {
         match self {
-            Self::Row(key, _) => format!(
-                "usage/{}/{}/{}/{}/{}",
-                key.date.0,
-                key.namespace,
-                key.kind.as_str(),
-                key.node.as_ref().map_or("", |node| node.as_str()),
-                hex::encode(key.account.to_string()),
-            ),
+            Self::Row(key, _) => format!("usage/{}", key.path()),
             Self::Marks(node, _) => format!("usagemarks/{node}"),
             Self::Instance(id, _) => format!("usageinstances/{id}"),
             Self::Account(id, _) => format!("usageaccounts/{id}"),

@@ -1,6 +1,6 @@
 //! Bounds the size of the usage ledger.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use prism_types::{Millis, TimeMs};
 
@@ -11,16 +11,29 @@ use crate::decide::draft::ChangeBuilder;
 
 const DAYS_KEPT: u64 = 92;
 /// How long a node has to report on a removed instance.
-const ATTRIBUTION_RETENTION: Millis = Millis(3_600_000);
+pub(crate) const ATTRIBUTION_RETENTION: Millis = Millis(3_600_000);
 /// Limits the records of each kind that one decision changes.
-const BATCH_MAX: usize = 10_000;
+pub(crate) const BATCH_MAX: usize = 10_000;
 
-/// Merges days into months, oldest first. If only today's are left, merges nodes instead.
 pub(super) fn merge_rows(d: &mut ChangeBuilder<'_>, max_rows: usize) {
-    let (state, today) = (d.state, UsageDate::of(d.now));
-    let rows = &state.ledger.rows;
+    let (state, mut merged) = (d.state, UsageCharges::default());
+    for (key, target, amount) in rows_to_merge(&state.ledger.rows, max_rows, d.now) {
+        merged.add_to_row(target, *amount);
+        d.push(LedgerChange::Row(Box::new(key.clone()), None));
+    }
+    merged.write(d);
+}
+
+/// Selects rows, each with the key to merge it into: days into months, oldest first. If only
+/// today's are left, merges nodes instead.
+pub(crate) fn rows_to_merge<V>(
+    rows: &BTreeMap<UsageKey, V>,
+    max_rows: usize,
+    now: TimeMs,
+) -> Vec<(&UsageKey, UsageKey, &V)> {
+    let today = UsageDate::of(now);
     let excess = rows.len().saturating_sub(max_rows);
-    let cutoff = UsageDate::of(TimeMs(d.now.0.saturating_sub(DAYS_KEPT * Millis::DAY.0)));
+    let cutoff = UsageDate::of(TimeMs(now.0.saturating_sub(DAYS_KEPT * Millis::DAY.0)));
     let is_past_day = |key: &UsageKey| key.date != key.date.month() && key.date < today;
     let merges_nodes = excess > 0 && !rows.keys().any(is_past_day);
     let candidates = rows.iter().filter(|(key, _)| {
@@ -30,7 +43,7 @@ pub(super) fn merge_rows(d: &mut ChangeBuilder<'_>, max_rows: usize) {
             is_past_day(key)
         }
     });
-    let mut merged = UsageCharges::default();
+    let mut selected = Vec::new();
     for (count, (key, amount)) in candidates.take(BATCH_MAX).enumerate() {
         if count >= excess && (merges_nodes || key.date >= cutoff) {
             break;
@@ -41,10 +54,9 @@ pub(super) fn merge_rows(d: &mut ChangeBuilder<'_>, max_rows: usize) {
         } else {
             target.date = key.date.month();
         }
-        merged.add_to_row(target, *amount);
-        d.push(LedgerChange::Row(Box::new(key.clone()), None));
+        selected.push((key, target, amount));
     }
-    merged.write(d);
+    selected
 }
 
 pub(super) fn remove_obsolete(d: &mut ChangeBuilder<'_>) {

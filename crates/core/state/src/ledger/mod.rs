@@ -5,7 +5,7 @@ pub(crate) mod area;
 pub(crate) mod change;
 pub(crate) mod charge;
 pub(crate) mod command;
-mod compact;
+pub(crate) mod compact;
 pub(crate) mod record;
 
 use std::collections::BTreeMap;
@@ -47,7 +47,11 @@ impl LedgerTable {
     }
 }
 
-fn set_entry<K: Ord, V>(map: &mut BTreeMap<K, V>, key: K, value: Option<V>) -> Option<V> {
+pub(crate) fn set_entry<K: Ord, V>(
+    map: &mut BTreeMap<K, V>,
+    key: K,
+    value: Option<V>,
+) -> Option<V> {
     match value {
         Some(value) => map.insert(key, value),
         None => map.remove(&key),

@@ -104,6 +104,20 @@ pub struct UsageKey {
     pub kind: WorkKind,
 }
 
+impl UsageKey {
+    /// The row's store key, without a prefix.
+    pub(crate) fn path(&self) -> String {
+        format!(
+            "{}/{}/{}/{}/{}",
+            self.date.0,
+            self.namespace,
+            self.kind.as_str(),
+            self.node.as_ref().map_or("", |node| node.as_str()),
+            hex::encode(self.account.to_string()),
+        )
+    }
+}
+
 /// Resources multiplied by time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UsageAmount {

@@ -1,0 +1,170 @@
+//! Finds the work, account and agent type that a meter's calls count for.
+
+use std::collections::BTreeMap;
+
+use prism_agents::{AgentChange, AgentRecord, RecordKey};
+use prism_types::{AgentId, Id, InstanceId, JobId, Name, NodeId, TimeMs};
+
+use super::record::{MeterOwner, ModelAttribution};
+use crate::{
+    AgentStateChange, Change, InstanceChange, InstanceRecord, Job, JobChange, ModelChange, Parent,
+    State, WorkKind, WorkloadRecordChange,
+};
+
+impl State {
+    /// `None` unless `owner` has a model API, and runs or ran on `node`.
+    pub(super) fn meter_attribution(
+        &self,
+        node: NodeId,
+        meter: Id,
+        owner: Id,
+    ) -> Option<ModelAttribution> {
+        if let Some(mark) = self.models.marks.get(&meter) {
+            return (mark.node == node).then(|| mark.attribution.clone());
+        }
+        if let Some(instance) = self.instance(InstanceId(owner)) {
+            let is_there = instance.node.or(instance.disk_node) == Some(node);
+            return self.instance_attribution_of(instance).filter(|_| is_there);
+        }
+        let past = self.models.owners.get(&owner)?;
+        let attribution = match &past.removed {
+            Some((_, attribution)) => Some(attribution.clone()),
+            None => self.job_attribution_of(self.job(JobId(owner))?),
+        };
+        attribution.filter(|_| past.nodes.contains(&node))
+    }
+
+    fn job_attribution_of(&self, job: &Job) -> Option<ModelAttribution> {
+        let id = job.id().0;
+        let agent = self.models.owners.get(&id)?.agent;
+        let namespace = &job.spec().namespace;
+        Some(self.attribute(namespace, id, WorkKind::Task, Some(id), agent))
+    }
+
+    fn instance_attribution_of(&self, instance: &InstanceRecord) -> Option<ModelAttribution> {
+        if instance.spec.attached.model_apis.is_empty() {
+            return None;
+        }
+        let work = match instance.parent {
+            Parent::Sandbox => Some(instance.id.0),
+            Parent::Workload { id, .. } => Some(id.0),
+            Parent::Agent { .. } | Parent::Build { .. } => None,
+        };
+        let (namespace, kind) = (&instance.spec.namespace, instance.work_kind());
+        let agent = instance.parent.agent();
+        Some(self.attribute(namespace, instance.id.0, kind, work, agent))
+    }
+
+    fn attribute(
+        &self,
+        namespace: &Name,
+        owner: Id,
+        kind: WorkKind,
+        work: Option<Id>,
+        agent: Option<AgentId>,
+    ) -> ModelAttribution {
+        let agent = agent.and_then(|id| self.agents.agent(id));
+        let agents = agent.into_iter().flat_map(|it| self.agent_lineage(it));
+        ModelAttribution {
+            namespace: namespace.clone(),
+            account: self.account_of(owner),
+            kind,
+            lineage: work.into_iter().chain(agents.map(|it| it.id.0)).collect(),
+            agent_type: agent.and_then(|it| self.root_type(it)),
+        }
+    }
+
+    pub(super) fn root_type(&self, agent: &AgentRecord) -> Option<Name> {
+        let root = self.agent_lineage(agent).last()?;
+        Some(self.agents.type_of(root)?.name.clone())
+    }
+
+    /// The top-level agent above a sub-agent or a step's job, and otherwise the work itself.
+    pub(super) fn top_level_work(&self, work: Id) -> Id {
+        let of_job = self.models.owners.get(&work).and_then(|it| it.agent);
+        let agent = self.agents.agent(of_job.unwrap_or(AgentId(work)));
+        let root = agent.and_then(|it| self.agent_lineage(it).last());
+        root.map_or(work, |it| it.id.0)
+    }
+
+    /// Records where `changes` place metered jobs, and follows their removals of work.
+    pub(crate) fn model_changes(&self, changes: &[Change], now: TimeMs) -> Vec<Change> {
+        let (mut out, mut owners) = (Vec::new(), BTreeMap::<Id, MeterOwner>::new());
+        if !self.records_model_usage() {
+            return out;
+        }
+        for change in changes {
+            match change {
+                Change::Job(JobChange::Added(job, spec))
+                    if !spec.attached.0.model_apis.is_empty() =>
+                {
+                    owners.entry(job.id.0).or_default().agent = submitting_agent(changes, job.id);
+                }
+                Change::Job(JobChange::Slots { job, node, .. }) => {
+                    let past = self.models.owners.get(&job.0);
+                    if let Some((past, node)) = past.zip(self.node_id(*node))
+                        && !past.nodes.contains(&node)
+                    {
+                        let past = owners.entry(job.0).or_insert_with(|| past.clone());
+                        past.nodes.insert(node);
+                    }
+                }
+                Change::Job(JobChange::Removed(job)) => {
+                    owners.extend(self.removed_job(job.id, now));
+                    self.remove_model_work(job.id.0, &mut out);
+                }
+                Change::Instance(InstanceChange::Removed(id)) => {
+                    let instance = self.instance(*id);
+                    owners.extend(instance.and_then(|it| self.removed_instance(it, now)));
+                    self.remove_model_work(id.0, &mut out);
+                }
+                Change::Workload(WorkloadRecordChange::Removed(id)) => {
+                    let instances = self.instances_of(*id);
+                    owners.extend(instances.filter_map(|it| self.removed_instance(it, now)));
+                    self.remove_model_work(id.0, &mut out);
+                }
+                Change::Agent(AgentStateChange::Table(AgentChange::Remove(RecordKey::Agent(
+                    id,
+                )))) => self.remove_model_work(id.0, &mut out),
+                _ => {}
+            }
+        }
+        for (id, past) in owners {
+            out.push(ModelChange::Owner(id, Some(Box::new(past))).into());
+        }
+        out
+    }
+
+    fn removed_job(&self, id: JobId, now: TimeMs) -> Option<(Id, MeterOwner)> {
+        let mut past = self.models.owners.get(&id.0)?.clone();
+        past.removed = Some((now, self.job_attribution_of(self.job(id)?)?));
+        Some((id.0, past))
+    }
+
+    fn removed_instance(&self, instance: &InstanceRecord, now: TimeMs) -> Option<(Id, MeterOwner)> {
+        let past = MeterOwner {
+            removed: Some((now, self.instance_attribution_of(instance)?)),
+            nodes: [instance.node.or(instance.disk_node)?].into(),
+            agent: None,
+        };
+        Some((instance.id.0, past))
+    }
+
+    fn remove_model_work(&self, work: Id, out: &mut Vec<Change>) {
+        if self.models.work.contains_key(&work) {
+            out.push(ModelChange::WorkTotal(work, None).into());
+        }
+        if self.models.budgets.contains_key(&work) {
+            out.push(ModelChange::Budget(work, None).into());
+        }
+    }
+}
+
+fn submitting_agent(changes: &[Change], job: JobId) -> Option<AgentId> {
+    changes.iter().find_map(|change| match change {
+        Change::Agent(AgentStateChange::Table(AgentChange::SubmitJob(agent, id))) if *id == job => {
+            Some(*agent)
+        }
+        _ => None,
+    })
+}

@@ -1,0 +1,208 @@
+//! An agent's limits cover everything that it starts, and pause it when they are spent.
+
+use std::sync::Arc;
+
+use prism_agents::{
+    AgentCommand, AgentReason, AgentRecord, AgentState, BeginStep, Caller, NewChild, NewMessage,
+    OnCrash, Payload, ProgramCall, StepAction, StepState,
+};
+use prism_types::model::RefusalCause::BudgetSpent;
+
+use super::*;
+
+fn table(command: AgentCommand) -> AgentStateCommand {
+    AgentStateCommand::Table(command)
+}
+
+fn agent(w: &World, id: AgentId) -> &AgentRecord {
+    w.state.agents().agent(id).unwrap()
+}
+
+/// Starts an agent's process, and returns its ID and meter.
+fn start(w: &mut World, agent_name: &str) -> (AgentId, Meter) {
+    let (namespace, agent_name) = (name("default"), agent_name.parse().unwrap());
+    let id = w.state.agents().named(&namespace, &agent_name).unwrap().id;
+    w.ok(AgentStateCommand::StartRun(id));
+    let instance = agent(w, id).instance().unwrap();
+    w.ok(JobCommand::Assign(Plan {
+        instances: vec![(instance, node_id(0))],
+        ..Plan::default()
+    }));
+    let (generation, since) = (w.instance(instance).generation, w.now);
+    w.report_phase(instance, generation, InstancePhase::Running { since });
+    (id, Meter::new(instance.0.0, 0, instance.0))
+}
+
+/// With the running agent `chat/a` of the type `chat`.
+fn with_agent(budget: ModelBudget) -> (Leader, AgentId, Meter) {
+    let draft = prism_spec::parse_agent_draft("a.yaml", b"agent: chat\ncommand: [x]\n");
+    let (mut leader, mut spec) = (Leader::new(), draft.unwrap().spec);
+    let attached = &mut Arc::make_mut(&mut spec.program.instance).attached;
+    add_api(attached, budget);
+    let version = Box::new(new_version(&spec, name("chat"), AgentId(Id(1 << 64))));
+    let w = &mut leader.w;
+    w.ok(AgentStateCommand::Deploy(version, Arc::new(spec.program)));
+    let message = NewMessage {
+        to: "chat/a".parse().unwrap(),
+        subject: None,
+        body: Payload::null(),
+    };
+    w.ok(table(AgentCommand::Send(name("default"), message)));
+    let (id, meter) = start(w, "chat/a");
+    (leader, id, meter)
+}
+
+fn step(w: &World, id: AgentId, action: StepAction) -> (Caller, BeginStep) {
+    let caller = Caller {
+        agent: id,
+        fence: agent(w, id).fence,
+        instance: None,
+    };
+    let step = BeginStep {
+        name: "step".into(),
+        input: Default::default(),
+        preview: None,
+        token: None,
+        stash: None,
+        replay: Default::default(),
+        on_crash: OnCrash::Retry,
+        max_attempts: 1,
+        cleanup: false,
+        writes: None,
+        options: Default::default(),
+        action,
+    };
+    (caller, step)
+}
+
+fn begin(w: &mut World, id: AgentId, action: StepAction) {
+    let (caller, step) = step(w, id, action);
+    let call = ProgramCall::Begin(Box::new(step));
+    w.ok(table(AgentCommand::Program(caller, call)));
+}
+
+fn start_child(w: &mut World, parent: AgentId) -> (AgentId, Meter) {
+    let child = NewChild {
+        name: name("child"),
+        entry: Default::default(),
+        input: None,
+        budget: Default::default(),
+        methods: None,
+    };
+    begin(w, parent, StepAction::Spawn(Box::new(child)));
+    start(w, "chat/a/child")
+}
+
+fn start_job(w: &mut World, id: AgentId, budget: ModelBudget) -> Meter {
+    let ((caller, step), mut spec) = (step(w, id, StepAction::Job(job_id(1))), array(1));
+    add_api(&mut spec.attached.0, budget);
+    let Command::Job(JobCommand::Submit(job)) = submission(1, spec) else {
+        unreachable!()
+    };
+    w.ok(AgentStateCommand::BeginJobStep(Box::new(JobStep {
+        caller,
+        step,
+        job,
+        token: None,
+    })));
+    assert_eq!(w.place(job_id(1), 1, [0]), 1);
+    Meter::new(1, 1, job_id(1).0)
+}
+
+fn continue_agents(w: &mut World) {
+    for id in Vec::from_iter(w.state.agents_to_continue()) {
+        w.ok(ModelCommand::ContinueAgent(id));
+    }
+    w.check();
+}
+
+#[test]
+fn the_job_of_a_sub_agent_spends_the_budget_of_the_top_level_agent() {
+    let (mut leader, root, _) = with_agent(tokens(10));
+    let (child, mut of_child) = start_child(&mut leader.w, root);
+    let mut of_job = start_job(&mut leader.w, child, ModelBudget::default());
+    of_child.spend(4);
+    leader.read(&of_child);
+    of_job.spend(6);
+    let message = waits(leader.call(&mut of_job, 1), BudgetSpent);
+    let fix = "prismctl agent resume chat/a --max-model-tokens N";
+    assert!(message.contains(fix), "{message}");
+    let cause = agent(&leader.w, root).cause().unwrap();
+    assert_eq!(cause.reason, AgentReason::BudgetReached);
+    assert_eq!(*cause.message, message);
+    assert_eq!(agent(&leader.w, child).state(), AgentState::Paused);
+
+    let (work, budget) = (root.0, tokens(20));
+    leader.w.ok(ModelCommand::SetBudget { work, budget });
+    let resume = AgentCommand::Resume(root, Box::default());
+    leader.w.ok(table(resume));
+    assert_eq!(leader.ask(&mut of_job, 2), Admission::Granted);
+    assert!(!agent(&leader.w, child).is_paused());
+    leader.w.check();
+}
+
+#[test]
+fn the_spent_budget_of_a_steps_job_does_not_pause_the_agent() {
+    let (mut leader, root, _) = with_agent(tokens(10));
+    let mut meter = start_job(&mut leader.w, root, tokens(2));
+    meter.spend(2);
+    refused(leader.call(&mut meter, 1), BudgetSpent);
+    assert!(!agent(&leader.w, root).is_paused());
+}
+
+#[test]
+fn a_resumed_agent_pauses_again_while_its_limit_is_spent() {
+    let (mut leader, id, mut meter) = with_agent(tokens(0));
+    for _ in 0..2 {
+        waits(leader.call(&mut meter, 1), BudgetSpent);
+        continue_agents(&mut leader.w);
+        assert!(agent(&leader.w, id).is_paused());
+        leader.w.ok(table(AgentCommand::Resume(id, Box::default())));
+        assert!(!agent(&leader.w, id).is_paused());
+    }
+}
+
+#[test]
+fn an_agent_continues_when_its_types_allowance_is_raised() {
+    let (mut leader, id, mut meter) = with_agent(ModelBudget::default());
+    let holder = AllowanceHolder::AgentType(name("default"), name("chat"));
+    leader.w.ok(allowance(holder.clone(), tokens(5)));
+    meter.spend(5);
+    let message = waits(leader.call(&mut meter, 1), BudgetSpent);
+    assert!(message.contains("allowance set type:chat"), "{message}");
+    assert!(agent(&leader.w, id).is_paused());
+    leader.w.ok(allowance(holder, tokens(6)));
+    continue_agents(&mut leader.w);
+    assert!(!agent(&leader.w, id).is_paused());
+}
+
+#[test]
+fn a_higher_limit_does_not_end_a_pause_by_request() {
+    let (mut leader, id, mut meter) = with_agent(tokens(0));
+    waits(leader.call(&mut meter, 1), BudgetSpent);
+    leader.w.ok(table(AgentCommand::Pause(id)));
+    let (work, budget) = (id.0, tokens(20));
+    leader.w.ok(ModelCommand::SetBudget { work, budget });
+    continue_agents(&mut leader.w);
+    let cause = agent(&leader.w, id).cause().unwrap();
+    assert_eq!(cause.reason, AgentReason::Requested);
+}
+
+#[test]
+fn a_step_that_the_pause_stops_keeps_its_attempt() {
+    let (mut leader, id, mut meter) = with_agent(tokens(0));
+    begin(&mut leader.w, id, StepAction::Local);
+    waits(leader.call(&mut meter, 1), BudgetSpent);
+    let (w, instance) = (&mut leader.w, InstanceId(meter.snapshot.owner));
+    w.advance(DAY);
+    w.ok(AgentStateCommand::StopRun(id));
+    w.report_phase(
+        instance,
+        w.instance(instance).generation,
+        InstancePhase::Gone,
+    );
+    w.ok(AgentStateCommand::EndRun(id));
+    let step = w.state.agents().step(id, "step").unwrap();
+    assert_eq!(step.state, StepState::Retrying);
+    assert_eq!(agent(w, id).state(), AgentState::Paused);
+}

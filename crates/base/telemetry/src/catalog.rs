@@ -160,6 +160,14 @@ group! {
         "Jobs and sweeps that reached a final state.");
     AGENT_STEPS_FINISHED: Counter<2> = new("prism_agent_steps_finished_total", ["kind", "state"],
         "Steps of agents that recorded an outcome.");
+    MODEL_CALLS: Counter<1> = new("prism_model_calls_total", ["namespace"],
+        "Metered calls that were sent to a model server.");
+    MODEL_TOKENS: Counter<2> = new("prism_model_tokens_total", ["namespace", "direction"],
+        "Input and output tokens of metered model calls.");
+    MODEL_COST: Counter<1> = new("prism_model_cost_usd_total", ["namespace"],
+        "Cost of metered model calls in US dollars, without models that have no price.");
+    MODEL_CALLS_REFUSED: Counter<1> = new("prism_model_calls_refused_total", ["cause"],
+        "Model calls that the leader refused, or that ended while they waited for it.");
     INSTANCE_FAILURES: Counter<2> = new("prism_instance_failures_total", ["kind", "reason"],
         "Failed runs of a sandbox or workload instance.");
     INSTANCE_RESTARTS: Counter<0> = new("prism_instance_restarts_total", [],

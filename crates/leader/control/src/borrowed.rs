@@ -82,7 +82,10 @@ impl Control {
         };
         match request {
             // Their handlers check the placement.
-            DataRequest::Secret(..) | DataRequest::SaveResults(_) => true,
+            DataRequest::Secret(..)
+            | DataRequest::SaveResults(_)
+            | DataRequest::ModelUsage(_)
+            | DataRequest::ModelCall(_) => true,
             DataRequest::Image(owner) => {
                 jobs.contains(&JobId(*owner))
                     || state

@@ -75,6 +75,7 @@ pub(crate) struct ControlShared {
     pub(crate) services: Mutex<crate::services::ServicePublisher>,
     pub(crate) activity: Mutex<crate::activity::ActivityLog>,
     pub(crate) change_feed: Mutex<crate::change_feed::ChangeFeed>,
+    pub(crate) model_calls: crate::model_calls::ModelCalls,
     pub(crate) clock: Clock,
     pub(crate) counters: Counters,
     pub(crate) traces: TraceTable,

@@ -6,9 +6,10 @@ use std::time::Duration;
 use prism_agents::{AgentChange, Record};
 use prism_state::{
     AgentStateChange, BLOCK, Cell, Change, ClusterChange, InstanceChange, InstanceRecord, Job,
-    JobChange, JobRecord, State, WorkloadRecord, WorkloadRecordChange,
+    JobChange, JobRecord, MeterMark, ModelChange, State, WorkloadRecord, WorkloadRecordChange,
 };
 use prism_telemetry::{Registry, catalog, global};
+use prism_types::model::RefusalCause;
 use prism_types::{InstanceState, JobState, Reason, RolloutPhase, TaskState, TimeMs};
 
 /// Creates the series of final states, because `rate` misses the first increase of a new series.
@@ -18,6 +19,9 @@ pub(crate) fn initialise() {
     }
     for state in JobState::ALL.iter().filter(|state| state.is_final()) {
         global().add(&catalog::JOBS_FINISHED, [state.as_str()], 0);
+    }
+    for cause in RefusalCause::ALL {
+        global().add(&catalog::MODEL_CALLS_REFUSED, [cause.as_str()], 0);
     }
 }
 
@@ -67,6 +71,9 @@ pub(crate) fn count(state: &State, changes: &[Change], metrics: &Registry) {
                         1,
                     );
                 }
+            }
+            Change::Model(ModelChange::Mark(meter, Some(new))) => {
+                count_model_calls(state.meter_mark(*meter), new, metrics)
             }
             Change::Job(JobChange::Removed(_)) => removed("job", 1),
             Change::Instance(InstanceChange::Removed(_)) => removed("instance", 1),
@@ -135,6 +142,19 @@ fn count_instance(state: &State, new: &InstanceRecord, metrics: &Registry) {
     {
         metrics.add(&catalog::INSTANCE_FAILURES, [kind, reason.as_str()], 1);
     }
+}
+
+fn count_model_calls(old: Option<&MeterMark>, new: &MeterMark, metrics: &Registry) {
+    let growth = new.spent.since(old.map(|it| it.spent).unwrap_or_default());
+    let namespace = new.attribution.namespace.as_str();
+    metrics.add(&catalog::MODEL_CALLS, [namespace], growth.calls);
+    for (direction, tokens) in [
+        ("input", growth.input_tokens),
+        ("output", growth.output_tokens),
+    ] {
+        metrics.add(&catalog::MODEL_TOKENS, [namespace, direction], tokens);
+    }
+    metrics.add_fraction(&catalog::MODEL_COST, [namespace], growth.cost.dollars());
 }
 
 fn count_rollout(state: &State, new: &WorkloadRecord, metrics: &Registry) {

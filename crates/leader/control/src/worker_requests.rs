@@ -264,6 +264,16 @@ impl Control {
                 DataRequest::Visitor(query) => Ok(DataAnswer::Visitor(Box::new(
                     control.check_visitor(*query).await,
                 ))),
+                DataRequest::ModelUsage(meters) => control
+                    .receive_model_usage(node, &meters)
+                    .await
+                    .map(|receipt| DataAnswer::ModelUsage(Box::new(receipt)))
+                    .map_err(|why| why.message),
+                DataRequest::ModelCall(request) => control
+                    .admit_model_call(node, &request)
+                    .await
+                    .map(DataAnswer::ModelCall)
+                    .map_err(|why| why.message),
                 DataRequest::Fetch(objects, history) => {
                     control.find_source(node, *objects, history).await
                 }

@@ -8,6 +8,7 @@ mod fake_worker;
 mod handshakes;
 mod instances;
 mod lead;
+mod model_calls;
 mod object_sources;
 mod read_modes;
 mod services;

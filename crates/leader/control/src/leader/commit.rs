@@ -40,6 +40,7 @@ impl Leader {
         state.set_time(now);
         if !round.changes.is_empty() {
             state.apply(&round.changes);
+            shared.model_calls.after_commit(&round.changes);
             self.control.record_activity(&state, &round.changes);
             self.control.wake_agent_waiters(&state, &round.changes);
             self.control

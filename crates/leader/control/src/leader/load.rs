@@ -60,6 +60,7 @@ fn new_control(store: Arc<dyn Store>, state: State, fence: Fence) -> ControlWith
     let (sender, requests) = mpsc::channel(QUEUE_CAPACITY);
     let (restores, restore_requests) = mpsc::channel(1);
     let shared = ControlShared {
+        model_calls: crate::model_calls::ModelCalls::new(&state, clock.steady()),
         state: CommittedState::new(state),
         store,
         stopped: AtomicBool::new(false),

@@ -149,6 +149,9 @@ impl Leader {
             background.spawn(prism_spawn::boxed(crate::workload_metrics::run(
                 self.control.clone(),
             )));
+            background.spawn(prism_spawn::boxed(crate::model_calls::run(
+                self.control.clone(),
+            )));
             let result = self.run_rounds(shutdown).await;
             background.shutdown().await;
             result
@@ -169,7 +172,7 @@ impl Leader {
                     let why = StoreError::NotLeader { leader: "another server".to_owned() };
                     return Err(ControlError::Store(why));
                 }
-                () = shutdown.cancelled() => return Ok(()),
+                () = shutdown.cancelled() => return self.last_round().await,
             }
             self.check_leases();
             self.round(&mut batch).await?;
@@ -183,7 +186,21 @@ impl Leader {
         let (ms, entropy) = self.control.new_id_parts();
         let cluster = self.id.unwrap_or_else(|| Id::new(ms, entropy));
         let first = self.control.read(|s| first_commands(s, cluster)).await;
-        let requests = first.into_iter().map(|command| Request {
+        self.run_commands(first).await
+    }
+
+    /// Commits the model calls that only this leader has heard of. After a local run, no later
+    /// leader would ask for them.
+    async fn last_round(&mut self) -> Result<(), ControlError> {
+        let commands = self.control.shared.model_calls.record_commands();
+        if commands.is_empty() {
+            return Ok(());
+        }
+        self.run_commands(commands).await
+    }
+
+    async fn run_commands(&mut self, commands: Vec<Command>) -> Result<(), ControlError> {
+        let requests = commands.into_iter().map(|command| Request {
             proposal: command.into(),
             trace: None,
             reply_to: oneshot::channel().0,

@@ -21,6 +21,8 @@ export class Connection {
   cancelled = false;
   /** Learns the size of each accepted call that begins, reads or finishes a step, including its reply. */
   onStepCall: (name: string, bytes: number) => void = ignore;
+  /** Learns of each call that commits progress or answers a read-only call, before it is sent. */
+  onNewWork: () => void = ignore;
   #ending = false;
 
   constructor(transport: Transport) {
@@ -41,6 +43,7 @@ export class Connection {
     if (bytes > BODY_BYTES_MAX) throw new ApiError("too_large", `\`${call}\` has ${bytes} bytes; keep data above 16 MiB in a file`);
     const ends = call === "complete" || call === "fail";
     this.#ending ||= ends;
+    if (ends || call === "stash" || (call === "query" && "reply" in body)) this.onNewWork();
     for (let failures = 0; ; failures++) {
       const response = await this.#post(call, text, failures);
       // The agent's end fences its other calls, whose replies can arrive first.

@@ -63,6 +63,7 @@ export class Dispatcher {
     const { history } = this.#session;
     const recorded = history.sequences.get(waiter.name);
     history.reach(waiter.name);
+    if (waiter.name) this.#session.output?.noteStep(waiter.name);
     if (waiter.name && waiter.call.scope.isCancelled()) {
       waiter.reply = { error: new StepCancelled(waiter.name) };
       this.#barriers.add(waiter);
@@ -277,6 +278,7 @@ export class Dispatcher {
       this.#enqueue(waiter);
     } else {
       if (waiter.ordered) this.delivered++;
+      this.#session.output?.noteOutcome(step?.sequence);
       waiter.settle();
       this.wake();
     }

@@ -65,6 +65,14 @@ export class History {
     return [...this.sequences.keys(), ...this.open].filter((name) => !this.#reached.has(name));
   }
 
+  /** Returns the recorded steps that an unchanged program requests again. */
+  stepsAhead(stashes: StartReply["stashes"]): Set<string> {
+    const isOld = (part: string, fiber: string) => Number(/@(\d+)/.exec(part)?.[1] ?? 0) < (stashes[fiber]?.number ?? 0);
+    const precedesStash = (name: string) => name.split("/").some((part, depth, parts) => isOld(part, parts.slice(0, depth).join("/")));
+    const open = [...this.open].filter((name) => !precedesStash(name) && !ancestors(name).some((outer) => this.has(outer)));
+    return new Set([...this.#expected.map(({ name }) => name), ...open]);
+  }
+
   /** Whether the program has yet to request a step that finished before `sequence`. */
   hasGap(sequence: number): boolean {
     let step;

@@ -3,6 +3,8 @@
 import { keepAwake } from "./activity.ts";
 import { Cancelled, StepCancelled, Stopped, UsageError } from "./errors.ts";
 import { type Entry, connect, drive } from "./program.ts";
+import { ReplayOutput } from "./replay-output.ts";
+import type { Session } from "./session.ts";
 import { type ServerOptions, serverTransport, socketTransport } from "./transport.ts";
 
 export interface ExternalOptions extends ServerOptions {
@@ -38,12 +40,21 @@ export async function launch(entry: Entry, options?: ExternalOptions): Promise<u
   return drive(entry, await connect(entry, serverTransport(options.external, options), { log }, version));
 }
 
+function filterOutput(session: Session): void {
+  const { history, started, connection } = session;
+  const output = new ReplayOutput(history, history.stepsAhead(started.stashes), [process.stdout, process.stderr]);
+  session.output = output;
+  connection.onNewWork = () => output.end();
+  process.once("exit", () => output.end());
+}
+
 async function launchHosted(main: Entry): Promise<unknown> {
   const { PRISM_AGENT_SOCKET: socket, PRISM_AGENT_ENTRY: spawned, ...env } = process.env;
   if (!socket) throw new UsageError("this code is not running in an agent; start it with `prismctl agent run`");
   const entry = spawned ? find(spawned) : main;
   const environment = { directory: env.PRISM_AGENT_DIR, type: env.PRISM_AGENT_TYPE, key: env.PRISM_AGENT_KEY, log };
   const session = await connect(entry, socketTransport(socket), environment, env.PRISM_AGENT_VERSION);
+  filterOutput(session);
   keepAwake(session.connection, () => [...session.dispatcher.waiters].find(({ sent, name, reply }) => sent && name && !reply)?.name);
   const unhandled = (error: unknown) => {
     if (!(error instanceof Cancelled || error instanceof StepCancelled)) session.fail(error);

@@ -114,6 +114,7 @@ export class LocalStep implements Call {
   }
 
   async #execute(attempt: Attempt, waiter: Waiter): Promise<Outcome> {
+    this.scope.session.output?.end();
     const inner = this.scope.child(this.name);
     inner.attempt = attempt;
     if (this.#work.request.writes) inner.writer = this.name;

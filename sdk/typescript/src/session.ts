@@ -8,6 +8,7 @@ import { History } from "./history.ts";
 import { JournalUsage } from "./journal-usage.ts";
 import type { Entry } from "./program.ts";
 import { Queries } from "./queries.ts";
+import type { ReplayOutput } from "./replay-output.ts";
 import type { Stash, StartReply } from "./wire.ts";
 
 /** What a process learns from its environment. */
@@ -40,6 +41,8 @@ export class Session {
   claimed: Set<string> | undefined = new Set();
   /** The markers that must be recorded before the next new step. */
   readonly markers = new Set<Promise<unknown>>();
+  /** Set in a process that Prism started. */
+  output: ReplayOutput | undefined;
   readonly #failure = Promise.withResolvers<never>();
 
   constructor(connection: Connection, started: StartReply, environment: Environment) {

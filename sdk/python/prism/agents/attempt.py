@@ -239,6 +239,8 @@ class LocalStep:
         await self._session.call("finish", outcome)
 
     async def _execute(self, attempt: Attempt) -> Json:
+        if self._session.output:
+            self._session.output.end()
         try:
             result = await self._result(attempt)
         except Cancelled as error:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import functools
-import io
 import os
 import sys
 from collections.abc import Callable
@@ -136,9 +135,6 @@ def run_entry(entry: Entry, external: str | None, server: Server) -> Any:
         session = Session.remote(external, server.get("api"), server.get("token"), server.get("namespace"))
         block(session.start(entry.methods()))
         return drive(entry, Scope(session))
-    if isinstance(sys.stdout, io.TextIOWrapper):
-        # Prism stops a waiting process with a signal, which would lose buffered output.
-        sys.stdout.reconfigure(line_buffering=True)
     if name := os.environ.get("PRISM_AGENT_ENTRY"):
         if name not in ENTRIES:
             raise UsageError(f"the program has no agent {name}; define or import it before calling run()")

@@ -7,6 +7,7 @@ Journals outlive SDK versions, so this format must not change.
 
 from __future__ import annotations
 
+import io
 import os
 import sys
 import threading
@@ -19,6 +20,7 @@ from .._dual import T, block
 from .._json import digest
 from ..errors import UsageError
 from .branches import Position, pool_branch, position, running_loop
+from .replay_output import ReplayOutput
 from .session import Json, Session
 
 if TYPE_CHECKING:
@@ -231,8 +233,17 @@ def hosted_root(methods: Json | None = None) -> Scope:
         if _hosted is None or methods:
             root = _hosted or Scope(Session.hosted())
             block(root.session.start(methods))
+            if _hosted is None:
+                _prepare_output(root.session)
             _hosted = root
         return _hosted
+
+
+def _prepare_output(session: Session) -> None:
+    if isinstance(sys.stdout, io.TextIOWrapper):
+        # Prism stops a waiting process with a signal, which would lose buffered output.
+        sys.stdout.reconfigure(line_buffering=True)
+    session.output = ReplayOutput.install(session.history, session.started["stashes"])
 
 
 def thread_root(thread: threading.Thread) -> Scope | None:

@@ -30,6 +30,7 @@ if TYPE_CHECKING:
     from .carried_calls import CarriedCalls
     from .dispatcher import Dispatcher
     from .queries import Queries
+    from .replay_output import ReplayOutput
     from .waits import Call
 
 Json = dict[str, Any]
@@ -71,6 +72,8 @@ class Session:
         # The task that ends a cancelled agent, once the main function has returned.
         self.concluding: object = None
         self.history = History({})
+        # Set in a process that Prism started, if it has steps to replay.
+        self.output: ReplayOutput | None = None
         # Only an actor tracks this.
         self.journal: JournalUsage | None = None
         # The first generation whose steps the journal holds, for each fiber whose stashes have kept steps.
@@ -187,6 +190,8 @@ class Session:
 
     async def send(self, name: str, body: Json) -> Json:
         """Send a call. All calls are idempotent, so an outage of any length only delays them."""
+        if self.output and (name in ("stash", "complete", "fail") or (name == "query" and "reply" in body)):
+            self.output.end()
         if name != "fail" and (problem := self._halted or (self.guard and self.guard(name, body))):
             self.halt(problem)
         is_due = self.change_checks and self._is_new(name, body)

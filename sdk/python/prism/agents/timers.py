@@ -219,6 +219,8 @@ class Timers:
         def resume() -> None:
             waiter, timer.waiter = timer.waiter, None
             if waiter and isinstance(waiter.reply, dict) and waiter.reply["state"] == "COMPLETED":
+                if session.output:
+                    session.output.note_outcome(waiter.reply.get("sequence"))
                 self._fire(timer)
             elif waiter:
                 self._set_alarm(timer, timer.when())
@@ -226,6 +228,8 @@ class Timers:
         self._recordable.pop(timer, None)
         self._recorded.add(name)
         session.timers.add(name)
+        if session.output:
+            session.output.note_step(name)
         call = Call("step", [name], sleep)
         call.cleanup = True  # Timers keep running in a cancelled fiber or agent.
         call.passive = True

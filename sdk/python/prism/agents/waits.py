@@ -105,6 +105,18 @@ async def _recall_or_perform(scope: Scope, call: Call) -> Json:
 
 
 async def _perform(scope: Scope, call: Call) -> Json:
+    if not (output := scope.session.output):
+        return await _perform_in_order(scope, call)
+    if call.owns_step:
+        output.note_step(call.names[0])
+    else:
+        output.note_wait(call.names)
+    reply = await _perform_in_order(scope, call)
+    output.note_outcome(reply.get("sequence"))
+    return reply
+
+
+async def _perform_in_order(scope: Scope, call: Call) -> Json:
     session, call.cleanup = scope.session, scope.cleanup
     with Waiting(session, call):
         if scope.is_ordered():

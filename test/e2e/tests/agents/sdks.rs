@@ -77,3 +77,10 @@ fn the_adapters_support_older_framework_versions() {
     let lines = format!("'{script}' test /opt/prism-test/older-frameworks");
     on_machine_as(AS_ROOT, "true", &lines);
 }
+
+#[test]
+#[long]
+#[needs(root, typescript)]
+fn a_typescript_replay_prints_only_new_lines() {
+    run("replayed_output");
+}

@@ -53,6 +53,13 @@ actions() {
     settles stuck FAILED; says 'can never settle' get stuck message
 }
 
+replayed_output() {
+    start_with_node
+    write_typescript chatty; agent run programs/chatty.yaml --detach; completes chatty
+    soon says '^done$' agent logs chatty
+    same "$(agent logs chatty | paste -sd ' ')" 'starting between working dying working done'
+}
+
 external() {
     start_with_node
     remote() { PRISM_API=$(context api) PRISM_TOKEN=$token $node/bin/node programs/remote.ts; }

@@ -1,0 +1,189 @@
+"""Keeps a replay from printing what an earlier process has printed.
+
+While a recorded step lies ahead, output is held. The request for such a step proves that an earlier
+process got this far, so the held output is dropped. In every other case it is written.
+"""
+
+from __future__ import annotations
+
+import atexit
+import io
+import os
+import sys
+import threading
+import time
+from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
+from typing import Any, NamedTuple, NoReturn
+
+from .history import History, ancestors, generation_of
+
+# These limits let a replay that hangs or loops show its output.
+_HOLD_SECONDS = 5.0
+_HELD_CHARS_MAX = 1 << 20
+# The SDK's own messages report that something is wrong, so the output around them matters.
+_SDK_PREFIX = "prism: "
+
+
+class _HeldText(NamedTuple):
+    write: Callable[[str], object]
+    text: str
+    thread: threading.Thread
+    time: float
+
+
+def steps_ahead(history: History, stashes: dict[str, Any]) -> set[str]:
+    """Return the recorded steps that an unchanged program requests again."""
+
+    def precedes_stash(name: str) -> bool:
+        parts = name.split("/")
+        fibers = (stashes.get("/".join(parts[:depth])) for depth in range(len(parts)))
+        return any(it and generation_of(part) < it["number"] for it, part in zip(fibers, parts))
+
+    timers = (name for name in history.sequences if name.rpartition("/")[2].startswith("timer:"))
+    others = {*history.open, *timers} - history.cancelled
+    return set(history.expected).union(
+        name for name in others if not (precedes_stash(name) or any(it in history for it in ancestors(name)))
+    )
+
+
+class ReplayOutput:
+    """Filters some streams from its creation until the replay has caught up."""
+
+    def __init__(self, history: History, ahead: set[str], streams: Iterable[Any]) -> None:
+        self._history, self._ahead = history, ahead
+        self._lock, self._ended = threading.RLock(), False
+        self._held: list[_HeldText] = []
+        self._chars = 0
+        self._timer: threading.Timer | None = None
+        self._streams = list(streams)
+        self._undo: list[Callable[[], None]] = []
+        for stream in self._streams:
+            # The stream itself stays, because logging handlers already refer to it.
+            self._replace(stream, "write", self._filtered(stream.write))
+
+    @classmethod
+    def install(cls, history: History, stashes: dict[str, Any]) -> ReplayOutput | None:
+        """Filter the standard streams of this process, if it has steps to replay."""
+        # A command is part of a step, so all of its output is new.
+        if "PRISM_EFFECT_KEY" in os.environ or not (ahead := steps_ahead(history, stashes)):
+            return None
+        streams = set(filter(_is_standard, (sys.stdout, sys.stderr, sys.__stdout__, sys.__stderr__)))
+        output, exit_now = cls(history, ahead, streams), os._exit
+
+        def end_and_exit(status: int) -> NoReturn:
+            try:
+                output.end()
+            finally:
+                exit_now(status)
+
+        output._replace(os, "_exit", end_and_exit)
+        atexit.register(output.end)
+        os.register_at_fork(after_in_child=output._end_in_child)
+        return output
+
+    def note_step(self, name: str) -> None:
+        """Note that the program requests a step."""
+        # A replay that has given up waiting for a step may be ahead of the earlier process.
+        if self._ended or name not in self._history or self._history.patience < 1:
+            self.end()
+            return
+        with self._lock:
+            thread = threading.current_thread()
+            is_main = thread is threading.main_thread()
+            # Another thread may be further than it was before, unless the main one has waited for its end.
+            self._held = [
+                it for it in self._held if it.thread is not thread and (it.thread.is_alive() or not is_main)
+            ]
+            self._chars = sum(len(it.text) for it in self._held)
+            self._ahead.discard(name)
+            if not self._ahead:
+                self.end()
+
+    def note_wait(self, names: Sequence[str]) -> None:
+        """Note a wait for steps that have begun. Prism may stop the process during a long one."""
+        if names and not self._history.recorded_sequences(names):
+            self.release()
+
+    def note_outcome(self, sequence: int | None) -> None:
+        """Note that the program gets an outcome. No earlier process has seen a new one."""
+        if sequence and sequence > self._history.last:
+            self.end()
+
+    def release(self) -> None:
+        """Write the held output."""
+        with self._lock:
+            held, self._held, self._chars = self._held, [], 0
+            for item in held:
+                with suppress(OSError, ValueError):  # The program may have closed the stream.
+                    item.write(item.text)
+            for stream in self._streams if held else ():
+                with suppress(OSError, ValueError):
+                    stream.flush()
+
+    def end(self) -> None:
+        """Write the held output, and all that follows."""
+        if self._ended:
+            return
+        with self._lock:
+            self.release()
+            self._ended = True
+            if self._timer:
+                self._timer.cancel()
+            while self._undo:
+                self._undo.pop()()
+
+    def _end_in_child(self) -> None:
+        self._lock, self._held, self._timer = threading.RLock(), [], None
+        self.end()
+
+    def _replace(self, owner: Any, name: str, replacement: object) -> None:
+        original = getattr(owner, name)
+
+        def undo() -> None:
+            if getattr(owner, name) is replacement:
+                setattr(owner, name, original)
+
+        setattr(owner, name, replacement)
+        self._undo.append(undo)
+
+    def _filtered(self, write: Callable[[str], int]) -> Callable[[str], int]:
+        def filtered(text: str) -> int:
+            with self._lock:
+                # Some libraries write bytes to learn whether a stream is binary.
+                if self._ended or not isinstance(text, str):
+                    return write(text)
+                self._held.append(_HeldText(write, text, threading.current_thread(), time.monotonic()))
+                self._chars += len(text)
+                if text.startswith(_SDK_PREFIX):
+                    self.end()
+                elif self._chars > _HELD_CHARS_MAX:
+                    self.release()
+                elif not self._timer:
+                    self._check_after(_HOLD_SECONDS)
+                return len(text)
+
+        return filtered
+
+    def _check_after(self, seconds: float) -> None:
+        self._timer = threading.Timer(seconds, self._release_overdue)
+        self._timer.daemon = True
+        try:
+            self._timer.start()
+        except RuntimeError:  # The interpreter is exiting, or has no thread left.
+            self.end()
+
+    def _release_overdue(self) -> None:
+        with self._lock:
+            self._timer = None
+            if self._held and (left := self._held[0].time + _HOLD_SECONDS - time.monotonic()) > 0:
+                self._check_after(left)
+            else:
+                self.release()
+
+
+def _is_standard(stream: object) -> bool:
+    """A program may have redirected a stream to a file, whose content must stay whole."""
+    with suppress(OSError, ValueError):
+        return isinstance(stream, io.TextIOWrapper) and stream.fileno() in (1, 2)
+    return False

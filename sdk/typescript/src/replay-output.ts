@@ -1,0 +1,87 @@
+// Keeps a replay from printing what an earlier process has printed.
+//
+// While a recorded step lies ahead, output is held. The request for such a step proves that an earlier process got
+// this far, so the held output is dropped. In every other case it is written.
+
+import type { History } from "./history.ts";
+
+// These limits let a replay that hangs or loops show its output.
+const HOLD_MS = 5000;
+const HELD_SIZE_MAX = 1 << 20;
+// The SDK's own messages report that something is wrong, so the output around them matters.
+const SDK_PREFIX = "prism: ";
+
+type Write = (chunk: string | Uint8Array, ...rest: unknown[]) => boolean;
+
+/** Filters some streams from its creation until the replay has caught up. */
+export class ReplayOutput {
+  readonly #history: History;
+  readonly #ahead: Set<string>;
+  readonly #undo: (() => void)[] = [];
+  #held: (() => void)[] = [];
+  #size = 0;
+  #timer: NodeJS.Timeout | undefined;
+
+  /** `ahead` has the recorded steps that the program is expected to request. */
+  constructor(history: History, ahead: Set<string>, streams: object[]) {
+    this.#history = history;
+    this.#ahead = ahead;
+    if (ahead.size > 0) for (const stream of streams) this.#filter(stream as { write: Write });
+  }
+
+  /** Notes that the program requests a step. */
+  noteStep(name: string): void {
+    // A replay that has given up waiting for a step may be ahead of the earlier process.
+    if (this.#history.has(name) && this.#history.patience === 1) {
+      this.#take();
+      this.#ahead.delete(name);
+      if (this.#ahead.size > 0) return;
+    }
+    this.end();
+  }
+
+  /** Notes that the program gets an outcome. No earlier process has seen a new one. */
+  noteOutcome(sequence = 0): void {
+    if (sequence > this.#history.last) this.end();
+  }
+
+  /** Writes the held output, and all that follows. */
+  end(): void {
+    this.#ahead.clear();
+    for (const undo of this.#undo.splice(0)) undo();
+    this.#release();
+  }
+
+  #take(): (() => void)[] {
+    const held = this.#held;
+    clearTimeout(this.#timer);
+    [this.#held, this.#size, this.#timer] = [[], 0, undefined];
+    return held;
+  }
+
+  #release(): void {
+    for (const write of this.#take()) write();
+  }
+
+  #filter(stream: { write: Write }): void {
+    const original = stream.write;
+    const filtered: Write = (chunk, ...rest) => {
+      const isText = typeof chunk === "string";
+      if (isText && chunk.startsWith(SDK_PREFIX)) this.end();
+      if (this.#ahead.size === 0 || !(isText || chunk instanceof Uint8Array)) return original.call(stream, chunk, ...rest);
+      // The caller may reuse its buffer after the callback.
+      const [copy, encoding] = [isText ? chunk : Buffer.from(chunk), rest.find((it) => typeof it === "string")];
+      this.#held.push(() => original.call(stream, copy, encoding));
+      this.#size += copy.length;
+      if (this.#size > HELD_SIZE_MAX) this.#release();
+      else this.#timer ??= setTimeout(() => this.#release(), HOLD_MS).unref();
+      const callback = rest.find((it) => typeof it === "function");
+      if (callback) process.nextTick(callback, null);
+      return true;
+    };
+    stream.write = filtered;
+    this.#undo.push(() => {
+      if (stream.write === filtered) stream.write = original;
+    });
+  }
+}

@@ -1,0 +1,73 @@
+import assert from "node:assert/strict";
+import { Console } from "node:console";
+import { Writable } from "node:stream";
+import { test } from "node:test";
+
+import { History } from "../src/history.ts";
+import { ReplayOutput } from "../src/replay-output.ts";
+import type { StepView } from "../src/wire.ts";
+
+function historyOf(finished: string[], open: string[] = []): History {
+  const history = finished.map((name, at) => ({ name, sequence: at + 1, cancelled: false, skippable: false }));
+  return new History({ history, open_steps: open.map((name) => ({ name }) as StepView), stashes: {} });
+}
+
+function replay(...finished: string[]) {
+  const lines: string[] = [];
+  const stream = new Writable({
+    write(chunk: Buffer, _, done) {
+      lines.push(chunk.toString().trim());
+      done();
+    },
+  });
+  const { log } = new Console(stream);
+  return { lines, log, stream, output: new ReplayOutput(historyOf(finished), new Set(finished), [stream]) };
+}
+
+test("output is dropped until the last recorded step", async () => {
+  const { lines, log, stream, output } = replay("a", "b");
+  log("old");
+  output.noteStep("a");
+  await new Promise((resolve) => stream.write(Buffer.from("old"), resolve));
+  output.noteStep("b");
+  log("new");
+  assert.deepEqual(lines, ["new"]);
+});
+
+test("a replay that diverges shows its output since the last recorded step", () => {
+  const { lines, log, output } = replay("a", "b");
+  log("old");
+  output.noteStep("a");
+  log("another path");
+  output.noteStep("c");
+  assert.deepEqual(lines, ["another path"]);
+});
+
+test("a replay that fails shows its error after the held output", () => {
+  const { lines, log } = replay("a");
+  log("last words");
+  log("prism: the agent failed");
+  log("the error");
+  assert.deepEqual(lines, ["last words", "prism: the agent failed", "the error"]);
+});
+
+test("output after a new outcome is never dropped", () => {
+  const { lines, log, output } = replay("a");
+  output.noteOutcome(2);
+  log("new");
+  output.noteStep("a");
+  assert.deepEqual(lines, ["new"]);
+});
+
+test("a replay that hangs shows its output", (context) => {
+  context.mock.timers.enable({ apis: ["setTimeout"] });
+  const { lines, log } = replay("a");
+  log("stuck");
+  context.mock.timers.tick(5000);
+  assert.deepEqual(lines, ["stuck"]);
+});
+
+test("steps that no replay requests hold no output", () => {
+  const history = historyOf(["calls/a@2"], ["calls/job@1", "calls/sleep@2", "calls/a@2/inner"]);
+  assert.deepEqual([...history.stepsAhead({ calls: { number: 2, state: null } })], ["calls/a@2", "calls/sleep@2"]);
+});

@@ -216,7 +216,9 @@ class PrismDurability(BaseDurabilityCapability[Any]):
         label = _call_label(ctx, call)
         if prompt := RUN_PROMPT.get():
             prompt.due_calls.pop(label, None)
-        token = TOOL_PREVIEW.set(preview(options["args"]))
+        arguments = options["args"]
+        # Traces and the dashboard would take an argument `tool` for the tool's name.
+        token = TOOL_PREVIEW.set(preview({"arguments": arguments} if "tool" in arguments else arguments))
         try:
             with scope.child(scope.claim(label, ordered=True)) as inner:
                 if scope.session.replays:

@@ -49,6 +49,8 @@ pub(crate) struct LocalStep {
     pub streamed: bool,
     /// The idempotency key for the step's side effects. `None` if the step began before the daemon restarted.
     pub effect_key: Option<prism_types::Id>,
+    /// `None` if the step began before the daemon restarted, and the servers predate data format 5.
+    pub attempt: Option<prism_types::agent::StepAttempt>,
     pub command: Option<CommandWatch>,
     pub stop: CommandStop,
     pub cleanup: bool,

@@ -8,6 +8,7 @@ use std::time::Duration;
 use std::{fmt, fs, io};
 
 use parking_lot::Mutex;
+use prism_types::model::CallContext;
 use prism_types::{AgentId, InstanceId, Millis, Rejection};
 use tokio::net::UnixListener;
 use tokio::sync::OnceCell;
@@ -118,6 +119,13 @@ impl AgentHost {
         let runs = self.0.runs.lock();
         runs.get(&instance)
             .is_some_and(|run| run.frozen.load(Ordering::SeqCst))
+    }
+
+    /// The turn, step and span of a model call that the run makes now. It is empty if the instance
+    /// is no agent's run. Does not block.
+    pub fn call_context(&self, instance: InstanceId) -> CallContext {
+        let run = self.0.runs.lock().get(&instance).cloned();
+        run.map(|run| run.call_context()).unwrap_or_default()
     }
 
     /// Closes the run's socket and deletes its files. Idempotent.

@@ -61,7 +61,9 @@ impl HostedRun {
             secrets: Some(self.secrets_for(call)),
         };
         let reply = self.leader.call(request).await?;
-        self.learn_secrets(reply)
+        let reply = self.learn_secrets(reply)?;
+        self.follow_turn(call, &reply);
+        Ok(reply)
     }
 
     /// Resends until the leader answers. The run's lease bounds the wait.

@@ -4,6 +4,7 @@
 #![forbid(unsafe_code)]
 
 mod activity;
+mod attribution;
 mod calls;
 mod cancel;
 mod check_speed;

@@ -13,6 +13,7 @@ use prism_types::{Reason, Rejection};
 use tokio::sync::OwnedSemaphorePermit;
 
 use crate::activity::{LocalStep, RunActivity};
+use crate::attribution::attempt_of;
 use crate::command::CommandWatch;
 use crate::leader::{Resends, program_call, program_reply, step_of};
 use crate::run::{HostedRun, blocking, interrupted};
@@ -56,6 +57,7 @@ impl HostedRun {
                 }
                 let new = LocalStep {
                     effect_key: view.effect_key.parse().ok(),
+                    attempt: attempt_of(&view),
                     writes: step.writes,
                     cleanup: step.cleanup,
                     timeout: step.timeout.map(|span| span.0),
@@ -150,19 +152,21 @@ impl HostedRun {
         view
     }
 
-    /// Restores the open steps that began before the daemon restarted.
+    /// Restores the open turn and steps that began before the daemon restarted.
     pub async fn adopt_steps(&self) {
         let mut backoff = Resends::default();
-        let open_steps = loop {
+        let status = loop {
             match self.status().await {
-                Ok(status) => break status.open_steps,
+                Ok(status) => break status,
                 Err(error) if matches!(error.reason, Reason::Fenced | Reason::NotFound) => return,
                 Err(error) => backoff.wait(self.config.agent, error.to_string()).await,
             }
         };
+        *self.turn.lock() = status.turn;
         let permit = self.writer.clone().try_acquire_owned().ok().map(Arc::new);
-        let steps = open_steps.into_iter().map(|open| {
+        let steps = status.open_steps.into_iter().map(|open| {
             let step = LocalStep {
+                attempt: open.attempt,
                 writes: open.writes,
                 cleanup: open.cleanup,
                 timeout: open.timeout,

@@ -8,6 +8,7 @@ use std::{fmt, io};
 
 use prism_agent_files::{AgentDirectory, BlobClient, DirectoryOptions, RootLayout};
 use prism_api::agent::SecretMask;
+use prism_protocol::TurnStatus;
 use prism_types::{AgentId, InstanceId, Millis, Reason, Rejection};
 use tokio::net::UnixListener;
 use tokio::sync::{Mutex, Semaphore, watch};
@@ -53,6 +54,7 @@ pub(crate) struct HostedRun {
     pub leader: Arc<dyn LeaderLink>,
     pub mask: parking_lot::Mutex<Arc<SecretMask>>,
     pub activity: watch::Sender<RunActivity>,
+    pub turn: parking_lot::Mutex<Option<TurnStatus>>,
     /// One permit, held by the open step that declared writes or by a save outside a step.
     pub writer: Arc<Semaphore>,
     /// Locked from a capture until its commit, so that versions commit in order.
@@ -99,6 +101,7 @@ impl HostedRun {
             config,
             leader,
             activity: watch::Sender::new(RunActivity::default()),
+            turn: None.into(),
             writer: Arc::new(Semaphore::new(1)),
             directory: Arc::new(Mutex::new(AgentDirectory::adopt(directory_options.clone()))),
             directory_options,

@@ -6,8 +6,11 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use prism_agent_host::{CommandOutput, LeaderLink, RunSandbox, SandboxCommand};
 use prism_agents::BlobRef;
 use prism_api::agent::{Action, AgentCall, AgentReply, StepState};
-use prism_protocol::{BoxFuture, HostCall, HostReply, HostRequest, OpenStep, RunStatus};
-use prism_types::{Millis, Reason, Rejection};
+use prism_protocol::{
+    BoxFuture, HostCall, HostReply, HostRequest, OpenStep, RunStatus, TurnStatus,
+};
+use prism_types::agent::StepAttempt;
+use prism_types::{Id, Millis, Reason, Rejection};
 use serde_json::json;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -19,6 +22,8 @@ pub struct Journal {
     pub directory: Option<BlobRef>,
     pub keep_warm: Option<Millis>,
     pub supports_turns: bool,
+    /// The `receive` of the only turn, which has its message at once.
+    pub turn_receive: Option<String>,
     /// The secrets that came with the last call.
     pub secrets: Vec<Vec<u8>>,
     /// Replaces every answer while it is set.
@@ -26,6 +31,15 @@ pub struct Journal {
 }
 
 impl Journal {
+    /// The attempt of every step, once the turn has begun.
+    fn attempt_in_turn(&self) -> Option<StepAttempt> {
+        self.turn_receive.as_ref().map(|_| StepAttempt {
+            effect_key: Id(1),
+            number: 1,
+            turn: Some(1),
+        })
+    }
+
     fn answer(&mut self, request: HostRequest) -> Result<HostReply, Rejection> {
         self.calls.push(request.call.clone());
         self.secrets = Vec::from_iter(request.secrets.iter().flatten().map(|it| it.0.to_vec()));
@@ -48,6 +62,7 @@ impl Journal {
                         writes: step.1,
                         cleanup: false,
                         timeout: None,
+                        attempt: self.attempt_in_turn(),
                     })
                     .collect();
                 HostReply::Status(RunStatus {
@@ -57,6 +72,10 @@ impl Journal {
                     ignore: Vec::new(),
                     keep_warm: self.keep_warm,
                     open_steps,
+                    turn: self.turn_receive.clone().map(|receive| TurnStatus {
+                        receive,
+                        open: Some(1),
+                    }),
                 })
             }
             _ => HostReply::Done,
@@ -68,6 +87,10 @@ impl Journal {
             AgentCall::Step(step) => {
                 let state = match step.action {
                     None | Some(Action::Command(_)) => StepState::Running,
+                    Some(_) if step.turn => {
+                        self.turn_receive = Some(step.name.clone());
+                        StepState::Completed
+                    }
                     Some(_) => StepState::Waiting,
                 };
                 self.steps
@@ -99,10 +122,14 @@ impl Journal {
             AgentCall::Wait(wait) => wait.steps[0].clone(),
             _ => return AgentReply::Done,
         };
-        let step = json!({
+        let mut step = json!({
             "name": name, "kind": "local", "state": self.steps[&name].0,
             "attempt": 1, "effect_key": name, "started": 0,
         });
+        if let Some(attempt) = self.attempt_in_turn() {
+            step["effect_key"] = json!(attempt.effect_key.to_string());
+            step["turn"] = json!(attempt.turn);
+        }
         AgentReply::Step(serde_json::from_value(step).unwrap())
     }
 }

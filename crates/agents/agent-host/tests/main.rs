@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "test helpers")]
 
+mod attribution;
 mod calls;
 mod cancellation;
 mod commands;

@@ -11,7 +11,9 @@ use prism_agents::{
 };
 use prism_api::agent::{AgentCall, AgentReply, SecretMask};
 use prism_control::AgentHandler;
-use prism_protocol::{HostCall, HostReply, HostRequest, OpenStep, RedactedBytes, RunStatus};
+use prism_protocol::{
+    HostCall, HostReply, HostRequest, OpenStep, RedactedBytes, RunStatus, TurnStatus,
+};
 use prism_state::State;
 use prism_types::{AgentId, InstanceId, Name, NodeId, Reason, Rejection};
 
@@ -141,7 +143,7 @@ impl AgentService {
             HostCall::TimedOut { step } => {
                 AgentCommand::Program(caller, ProgramCall::TimeOut(step.into()))
             }
-            HostCall::Status => return self.control.read(|s| status(s, node, caller)).await,
+            HostCall::Status => return self.control.read(|s| status(s, node, &context)).await,
             HostCall::Suspend { awaited } => {
                 let awaited = texts(awaited);
                 AgentCommand::Program(caller, ProgramCall::Suspend { awaited, directory })
@@ -223,8 +225,10 @@ fn current_run(state: &State, node: NodeId, caller: Caller) -> Result<&Arc<Agent
     })
 }
 
-fn status(state: &State, node: NodeId, caller: Caller) -> Result<HostReply> {
-    let agent = current_run(state, node, caller)?;
+fn status(state: &State, node: NodeId, context: &CallContext) -> Result<HostReply> {
+    let agent = current_run(state, node, context.caller)?;
+    let knows_turns = crate::replays::has_turn_format(state) && !context.has_older_host;
+    let receive = agent.turns.as_ref().and_then(|it| it.receive.as_deref());
     let running = state
         .agents()
         .open_steps(agent.id)
@@ -232,6 +236,10 @@ fn status(state: &State, node: NodeId, caller: Caller) -> Result<HostReply> {
     Ok(HostReply::Status(RunStatus {
         directory: agent.directory,
         keep_warm: state.agent_keep_warm(agent),
+        turn: receive.filter(|_| knows_turns).map(|name| TurnStatus {
+            receive: name.to_owned(),
+            open: state.agents().open_turn_number(agent),
+        }),
         supports_replay: crate::replays::has_replay_format(state),
         supports_turns: crate::replays::has_turn_format(state),
         ignore: state
@@ -244,6 +252,7 @@ fn status(state: &State, node: NodeId, caller: Caller) -> Result<HostReply> {
                 writes: step.writes,
                 cleanup: step.cleanup,
                 timeout: step.policy().timeout,
+                attempt: knows_turns.then(|| step.latest_attempt()),
             })
             .collect(),
     }))

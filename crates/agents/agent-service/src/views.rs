@@ -181,6 +181,7 @@ pub fn step(step: &StepRecord, result: Option<Json>) -> StepView {
         },
         attempt: step.attempt,
         effect_key: step.effect_key.to_string(),
+        turn: step.latest_attempt().turn,
         preview: step.preview.as_deref().map(str::to_owned),
         result,
         error: step.error.as_deref().map(error),

@@ -42,6 +42,16 @@ impl Registry {
         self.update(&counter.0, &labels, &|series| series.value += amount as f64);
     }
 
+    /// Raises a counter by an amount that need not be whole.
+    pub fn add_fraction<const N: usize>(
+        &self,
+        counter: &Counter<N>,
+        labels: [&str; N],
+        amount: f64,
+    ) {
+        self.update(&counter.0, &labels, &|series| series.value += amount);
+    }
+
     pub(crate) fn add_seconds(&self, counter: &Counter<0>, seconds: f64) {
         self.update(&counter.0, &[], &|series| series.value += seconds);
     }

@@ -2,6 +2,7 @@
 
 use prism_agents::BlobRef;
 use prism_api::agent::{AgentCall, AgentReply};
+use prism_types::agent::StepAttempt;
 use prism_types::{AgentId, InstanceId, Millis};
 use serde::{Deserialize, Serialize};
 
@@ -126,6 +127,18 @@ pub struct RunStatus {
     /// How long the process may stay frozen once it is idle. `None` stops it at once.
     #[serde(default)]
     pub keep_warm: Option<Millis>,
+    /// Present if the program has requested a turn. Needs data format 5.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub turn: Option<TurnStatus>,
+}
+
+/// The turn that a program is in, or waits for.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TurnStatus {
+    /// The `receive` step whose message starts the turn.
+    pub receive: String,
+    /// The turn's number, while it is in progress.
+    pub open: Option<u64>,
 }
 
 /// A local step or command in progress.
@@ -140,4 +153,7 @@ pub struct OpenStep {
     pub cleanup: bool,
     /// The time limit of the attempt.
     pub timeout: Option<Millis>,
+    /// Identifies the attempt in traces. Needs data format 5.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub attempt: Option<StepAttempt>,
 }

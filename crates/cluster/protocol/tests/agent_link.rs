@@ -82,6 +82,7 @@ fn reply(size: u64) -> Reply {
         writes: None,
         cleanup: false,
         timeout: None,
+        attempt: None,
     });
     Ok(HostReply::Status(status))
 }

@@ -4,6 +4,7 @@
 use std::num::NonZeroU64;
 use std::sync::Arc;
 
+use prism_types::agent::StepAttempt;
 use prism_types::{AgentId, Id, JobId, Name, Reason, TimeMs, is_default};
 use serde::{Deserialize, Serialize};
 
@@ -130,6 +131,9 @@ pub struct StepRecord {
     /// The stash (checkpoint) number of the step's fiber when the step started.
     #[serde(rename = "f", default, skip_serializing_if = "is_default")]
     pub stash: u64,
+    /// The turn in which the step began, or that its message started. It is 0 outside turns.
+    #[serde(rename = "tn", default, skip_serializing_if = "is_default")]
+    pub turn: u64,
     /// Whether a replay must request the step.
     #[serde(rename = "rp", default, skip_serializing_if = "is_default")]
     pub replay: ReplayMark,
@@ -289,6 +293,15 @@ impl StepRecord {
                 .receiver
                 .as_ref()
                 .is_some_and(|receiver| receiver.set_aside.is_some())
+    }
+
+    /// Identifies the latest attempt.
+    pub fn latest_attempt(&self) -> StepAttempt {
+        StepAttempt {
+            effect_key: self.effect_key,
+            number: self.attempt,
+            turn: (self.turn > 0).then_some(self.turn),
+        }
     }
 
     /// The policy of a local step's latest attempt.

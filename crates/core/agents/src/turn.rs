@@ -197,6 +197,13 @@ impl AgentTable {
             || self.steps(agent).any(is_unread)
     }
 
+    /// The number of an agent's open turn, unless its journal is archived.
+    pub fn open_turn_number(&self, agent: &AgentRecord) -> Option<u64> {
+        let turns = agent.turns.as_ref().filter(|it| it.open.is_some())?;
+        let receive = self.step(agent.id, turns.receive.as_ref()?)?;
+        receive.latest_attempt().turn
+    }
+
     /// The message of an agent's open turn.
     pub fn turn_message(&self, agent: AgentId) -> Option<&Arc<MessageRecord>> {
         let receive = self.agent(agent)?.turns.as_ref()?.receive.as_ref()?;

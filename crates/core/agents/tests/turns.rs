@@ -222,3 +222,17 @@ fn turns_keep_counting_in_another_fiber() {
     w.call(a, P::Stash(stash));
     assert_eq!(w.outcomes(a), [(1, true), (2, true)]);
 }
+
+#[test]
+fn a_step_keeps_the_number_of_the_turn_in_which_it_began() {
+    let (mut w, a) = in_turn();
+    assert_eq!(w.local(a, "calls/first").turn, 1);
+    assert_eq!(w.local(a, "beside").turn, 0);
+    w.step(a, detached("calls/later", approval()));
+    w.end_turn(a, done());
+    assert_eq!(w.local(a, "calls/between").turn, 0);
+    w.run(send("a", "2"));
+    let receive = w.begin_turn(a);
+    assert_eq!(w.table.step(a, &receive).map(|it| it.turn), Some(2));
+    assert_eq!(w.table.step(a, "calls/later").map(|it| it.turn), Some(1));
+}

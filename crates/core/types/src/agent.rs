@@ -2,13 +2,17 @@
 
 mod budget;
 mod changes;
+mod label;
 mod name;
 mod policy;
+mod spans;
 
 pub use budget::{Budget, Usage};
 pub use changes::{LayerEntry, LayerListing};
+pub use label::{StepLabel, StepRole};
 pub use name::AgentName;
 pub use policy::UpgradePolicy;
+pub use spans::{StepAttempt, root_span};
 
 /// Segments in an agent's name.
 pub const DEPTH_MAX: usize = 8;

@@ -1,6 +1,7 @@
 //! Private items that this crate's tests use. Other crates must not use them.
 
 pub use crate::activity::series::{Bucket, TimeSeries};
+pub use crate::agent_spans::AgentSpans;
 pub use crate::certificates::validation::validate;
 pub use crate::cpu_meter::{CpuMeter, SampledRun};
 pub use crate::services::outbox::{ITEM_BYTES, MESSAGE_BYTES, TableOutbox};

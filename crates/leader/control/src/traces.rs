@@ -1,11 +1,14 @@
 //! Links work to the trace of the request that caused it, and passes the trace on to workers.
 
 use prism_protocol::ToWorker;
-use prism_state::{Change, InstanceChange, JobChange, State, WorkloadRecordChange};
+use prism_state::{
+    AgentStateChange, Change, InstanceChange, JobChange, State, WorkloadRecordChange,
+};
 use prism_telemetry::trace::{self, Span, TraceOrigin};
 use prism_types::{Id, InstanceId, InstanceState, JobId, NodeId, TraceContext};
 
 use crate::Control;
+use crate::agent_spans::AgentSpans;
 
 const TRACED_NODES_MAX: usize = 16;
 const TRACED_INSTANCES_MAX: usize = 32;
@@ -32,6 +35,17 @@ pub(crate) fn requested_work(state: &State, change: &Change) -> Option<Id> {
 }
 
 impl Control {
+    /// Collects the spans of the turns and steps that `changes` finish. Call before applying them to `state`.
+    pub(crate) fn trace_agents(&self, state: &State, changes: &[Change], spans: &mut AgentSpans) {
+        if trace::is_enabled() {
+            let changes = changes.iter().filter_map(|change| match change {
+                Change::Agent(AgentStateChange::Table(change)) => Some(change),
+                _ => None,
+            });
+            spans.note(state.agents(), changes, &self.shared.traces, state.time());
+        }
+    }
+
     /// Sends the job's trace context to `node`. Call before sending the task assignment.
     pub(crate) fn trace_assignment(&self, node: NodeId, job: JobId) {
         let origin = self.shared.traces.claim(job.0, node.0.0, TRACED_NODES_MAX);

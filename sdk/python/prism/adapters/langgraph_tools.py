@@ -66,7 +66,9 @@ async def _call(
     arguments = tool._filter_injected_args(given) if isinstance(given, dict) else {"input": given}
     call_id, history = options.get("tool_call_id"), scope.session.history
     policy = {"on_exhausted": "raise", **tool_step_policy(own_policy(tool))}
-    policy["preview"] = preview({"tool": tool.name, **arguments})
+    # Traces and the dashboard read the tool's name here, so an argument must not replace it.
+    shown = {"arguments": arguments} if "tool" in arguments else arguments
+    policy["preview"] = preview({"tool": tool.name, **shown})
     retries = policy["max_attempts"] != 1
     if scope.attempt and ATTEMPTS[scope.attempt].guards(scope) and not own_policy(tool):
         # The operator's decision on the enclosing tool also covers this call.

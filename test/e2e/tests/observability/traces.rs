@@ -29,12 +29,16 @@ impl Receiver {
         (Self(running), flag)
     }
 
-    fn spans(&self, trace: &str) -> Vec<Value> {
+    fn spans_with(&self, key: &str, value: &str) -> Vec<Value> {
         let output = self.0.stdout();
         let spans = output
             .lines()
             .filter_map(|line| serde_json::from_str::<Value>(line).ok());
-        spans.filter(|span| span["trace"] == trace).collect()
+        spans.filter(|span| span[key] == value).collect()
+    }
+
+    fn spans(&self, trace: &str) -> Vec<Value> {
+        self.spans_with("trace", trace)
     }
 
     /// Waits for a chain from the caller to a span of this name, and returns each link as `NODE NAME`.
@@ -156,5 +160,52 @@ fn a_collector_that_never_responds_blocks_neither_work_nor_shutdown() {
     let _stalled = until("an export", || collector.accept().ok());
     let job = server.finished(&server.submit(&spec));
     assert_eq!(job["status"], "COMPLETED");
+    server.stop().expect(0);
+}
+
+#[test]
+#[needs(api_clients)]
+fn a_turn_that_crashes_has_each_span_and_log_line_once() {
+    let place = TestEnv::new();
+    let (receiver, endpoint) = Receiver::start(&place);
+    let mut server = Server::start_with(&[IGNORE_PRESSURE, endpoint.as_str()]);
+    let program = TestEnv::repo("test/e2e/tests/observability/traced_shop.py");
+    place.write("shop.py", std::fs::read(program).expect("the program"));
+    let spec = "{agent: shop, command: [python3, shop.py], files: [shop.py], python: none}";
+    let spec = place.write("shop.yaml", spec);
+    let agent = |args: &[&str]| server.ctl(&[&["agent"], args].concat()).expect(0);
+    agent(&["deploy", &spec]);
+    agent(&["call", "shop/ada", "handle", "\"private question\""]);
+
+    let turn = until("the turn's span", || {
+        receiver.spans_with("name", "invoke_agent shop").pop()
+    });
+    assert_eq!(turn["gen_ai.conversation.id"], "shop/ada");
+    let spans = receiver.spans_with("gen_ai.agent.name", "shop");
+    let outline = spans.iter().map(|span| {
+        assert_eq!(span["trace"], turn["trace"]);
+        assert!(!span.to_string().contains("private"), "{span}");
+        json!([
+            span["name"],
+            span["error.type"],
+            span["parent"] == turn["id"]
+        ])
+    });
+    let expected = json!([
+        ["step model", null, true],
+        ["execute_tool refund", "lost", true],
+        ["execute_tool refund", null, true],
+        ["invoke_agent shop", null, false],
+    ]);
+    assert_eq!(Value::from_iter(outline), expected);
+    assert_eq!(spans[2]["gen_ai.tool.name"], "refund");
+    assert_ne!(spans[1]["id"], spans[2]["id"]);
+
+    let logs = until("the turn's last line", || {
+        let output = agent(&["logs", "shop/ada"]);
+        Some([output.stdout, output.stderr].concat()).filter(|it| it.contains("done"))
+    });
+    let counts = ["asking", "answered", "refunding", "done"].map(|it| logs.matches(it).count());
+    assert_eq!(counts, [1, 1, 2, 1], "{logs}");
     server.stop().expect(0);
 }

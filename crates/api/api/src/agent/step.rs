@@ -202,6 +202,9 @@ wire! {
         pub attempt: u32,
         /// Idempotency key for outside services, the same for all attempts.
         pub effect_key: String,
+        /// The turn in which the step began, or that its message started. Absent outside turns.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub turn: Option<u64>,
         /// The start of the step's input, with secrets masked.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub preview: Option<String>,

@@ -19,6 +19,12 @@ pub struct TraceOrigin {
     pub time: SystemTime,
 }
 
+impl TraceOrigin {
+    fn is_old(&self) -> bool {
+        self.time.elapsed().is_ok_and(|age| age > MAX_AGE)
+    }
+}
+
 /// The traces of recently requested work.
 #[derive(Debug, Default)]
 pub struct TraceTable(Mutex<Entries>);
@@ -32,6 +38,12 @@ impl TraceTable {
                 self.0.lock().insert(id, TraceOrigin { context, time });
             }
         }
+    }
+
+    /// Returns the trace of `id`, for spans that have no limit.
+    pub(super) fn context(&self, id: Id) -> Option<TraceContext> {
+        let origin = self.0.lock().by_id.get(&id)?.0;
+        (!origin.is_old()).then_some(origin.context)
     }
 
     /// Returns the origin of `id` once for each `part`, such as a task, and for at most `limit` parts.
@@ -61,10 +73,7 @@ impl Entries {
 
     fn claim(&mut self, id: Id, part: u128, limit: usize) -> Option<TraceOrigin> {
         let (origin, claimed) = self.by_id.get_mut(&id)?;
-        if claimed.len() >= limit
-            || claimed.contains(&part)
-            || origin.time.elapsed().is_ok_and(|age| age > MAX_AGE)
-        {
+        if claimed.len() >= limit || claimed.contains(&part) || origin.is_old() {
             return None;
         }
         claimed.push(part);

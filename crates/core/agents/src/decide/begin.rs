@@ -114,7 +114,7 @@ impl Draft<'_> {
     /// Returns a step to the program, after which a stash may drop its outcome.
     pub fn deliver(&mut self, mut step: StepRecord) -> CommandReply {
         step.undelivered = false;
-        self.note_delivery(&step);
+        self.note_delivery(&mut step);
         if step.state.is_finished() {
             step.receiver = None;
         }
@@ -209,6 +209,7 @@ impl Draft<'_> {
             preview: begin.preview.clone(),
             effect_key: self.effect_key(id, &begin.name),
             stash,
+            turn: self.turn_of_new_step(id, &begin.name),
             replay: self.replay_mark(id, begin),
             attempt: 0,
             used_attempts: 0,

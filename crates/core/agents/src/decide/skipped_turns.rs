@@ -31,7 +31,7 @@ impl Draft<'_> {
         Ok(())
     }
 
-    fn turn_fiber(&self, id: AgentId) -> Text {
+    pub fn turn_fiber(&self, id: AgentId) -> Text {
         let name = self.turn_receive(id).and_then(|name| name.rsplit_once('/'));
         name.map_or("", |(fiber, _)| fiber).into()
     }

@@ -40,7 +40,7 @@ impl Draft<'_> {
     }
 
     /// Opens a turn if the program is about to read its message.
-    pub fn note_delivery(&mut self, step: &StepRecord) {
+    pub fn note_delivery(&mut self, step: &mut StepRecord) {
         let id = step.agent;
         if step.message().is_some() && self.turn_receive(id) == Some(&step.name) {
             let turn = OpenTurn {
@@ -50,7 +50,19 @@ impl Draft<'_> {
                 inherited: false,
             };
             self.update_turns(id, |turns| _ = turns.open.get_or_insert(turn));
+            if step.turn == 0 {
+                // The number that `end_turn` will record.
+                let last = self.agent(id).turns.as_ref().map_or(0, |turns| turns.last);
+                step.turn = self.stash_number(id, &self.turn_fiber(id)).max(last) + 1;
+            }
         }
+    }
+
+    /// The number of the open turn if the step is in that turn's fiber, and otherwise 0.
+    pub fn turn_of_new_step(&self, id: AgentId, name: &str) -> u64 {
+        let number = self.table.open_turn_number(self.agent(id));
+        let is_inside = |_: &u64| name.starts_with(&fiber_prefix(&self.turn_fiber(id)));
+        number.filter(is_inside).unwrap_or(0)
     }
 
     /// Closes the turn whose `receive` a stash has dropped.

@@ -7,6 +7,7 @@ use prism_state::{Change, Changes, Command, State};
 use prism_telemetry::{Registry, Timer, catalog, global};
 use prism_types::{Id, Millis, NodeId, Rejection, TimeMs, TraceContext};
 
+use crate::agent_spans::AgentSpans;
 use crate::handle::Request;
 use crate::steps::{RoundHost, RoundStage};
 use crate::{Control, traces, transitions};
@@ -17,6 +18,7 @@ pub(super) struct DaemonHost<'a> {
     server_id: Option<NodeId>,
     metrics: Registry,
     traced: Vec<(Id, TraceContext)>,
+    agent_spans: AgentSpans,
 }
 
 impl<'a> DaemonHost<'a> {
@@ -26,13 +28,15 @@ impl<'a> DaemonHost<'a> {
             server_id,
             metrics: Registry::default(),
             traced: Vec::new(),
+            agent_spans: AgentSpans::default(),
         }
     }
 
-    /// Publishes the round's metrics and trace contexts. Call this only after the commit.
+    /// Publishes the round's metrics, trace contexts and spans. Call this only after the commit.
     pub(super) fn publish(self) {
         global().merge(&self.metrics);
         self.control.shared.traces.extend(&self.traced);
+        self.agent_spans.publish(&self.control.shared.traces);
     }
 }
 
@@ -86,6 +90,8 @@ impl RoundHost for DaemonHost<'_> {
 
     fn apply(&mut self, state: &mut State, _: RoundStage, _: &Command, changes: &[Change]) {
         transitions::count(state, changes, &self.metrics);
+        self.control
+            .trace_agents(state, changes, &mut self.agent_spans);
         state.apply(changes);
     }
 

@@ -2,6 +2,7 @@
 
 mod activity_histogram;
 mod activity_series;
+mod agent_spans;
 mod certificates_validation;
 mod cpu_meter;
 mod retention;

@@ -5,7 +5,9 @@ mod devices;
 mod dns;
 mod egress_proxy;
 mod machine;
+mod model_keys;
 mod network;
+mod request_rules;
 mod rule_changes;
 mod workloads;
 

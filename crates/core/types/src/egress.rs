@@ -8,7 +8,7 @@ use std::sync::LazyLock;
 
 use serde::{Deserialize, Serialize};
 
-use crate::IpRange;
+use crate::{IpRange, RequestPattern, request_rule};
 
 /// Ranges that `internet` excludes: private, local and reserved ranges, those that embed an IPv4
 /// address, and Azure's host agent.
@@ -36,7 +36,8 @@ pub enum Destination {
     Name(String),
 }
 
-/// One entry of `network`: `internet`, `pypi.org`, `*.example.com:443`, `10.0.0.0/8:8000-8100`, `[fd00::1]:22`.
+/// One entry of `network`: `internet`, `pypi.org`, `*.example.com:443`, `10.0.0.0/8:8000-8100`, `[fd00::1]:22`,
+/// or a request rule such as `GET example.com/docs/*`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct EgressRule {
@@ -44,9 +45,21 @@ pub struct EgressRule {
     pub to: Destination,
     /// The allowed ports. `None` allows all.
     pub ports: Option<RangeInclusive<u16>>,
+    /// Limits the rule to these HTTP requests. Such a rule has one host and one port. Needs data format 5.
+    pub request: Option<Box<RequestPattern>>,
 }
 
 impl EgressRule {
+    /// Whether the rule allows only some HTTP requests.
+    pub fn has_request_pattern(&self) -> bool {
+        self.request.is_some()
+    }
+
+    /// Whether the relay must terminate TLS to enforce the rule.
+    pub fn intercepts_tls(&self) -> bool {
+        self.request.as_ref().is_some_and(|request| request.is_tls)
+    }
+
     /// Whether the rule allows this port.
     pub fn has_port(&self, port: u16) -> bool {
         self.ports
@@ -125,6 +138,10 @@ impl FromStr for EgressRule {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
+        if let Some((methods, url)) = text.split_once(' ') {
+            return request_rule::parse(methods, url.trim_start_matches(' '))
+                .map_err(|why| format!("{text:?} is not a valid rule: {why}"));
+        }
         if text.contains("://") {
             return Err(format!(
                 "{text:?} is a URL: expected its host, or HOST:PORT"
@@ -148,6 +165,7 @@ impl FromStr for EgressRule {
         Ok(Self {
             to: destination(host.trim_matches(['[', ']']))?,
             ports,
+            request: None,
         })
     }
 }
@@ -162,6 +180,9 @@ impl fmt::Display for EgressRule {
         let Some(ports) = &self.ports else {
             return f.write_str(&host);
         };
+        if let Some(request) = &self.request {
+            return request.write(f, &host, *ports.start());
+        }
         let host = if host.contains(':') {
             format!("[{host}]")
         } else {

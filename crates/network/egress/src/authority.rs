@@ -1,6 +1,8 @@
-//! TLS interception for credential injection. Each job or sandbox has its own certificate
-//! authority, which nothing else trusts.
+//! TLS interception for credentials, request rules and model APIs. Each job or sandbox has its own
+//! certificate authority, which nothing else trusts.
 
+use std::cell::RefCell;
+use std::collections::HashMap;
 use std::error::Error;
 use std::path::Path;
 use std::sync::Arc;
@@ -17,10 +19,15 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use crate::settings::{KEY, ROOTS};
 
+/// A wildcard can match any number of hosts.
+const ACCEPTORS_MAX: usize = 64;
+
 pub(crate) type BoxedResult<T> = Result<T, Box<dyn Error + Send + Sync>>;
 
 pub(crate) struct Authority {
     issuer: Issuer<'static, KeyPair>,
+    /// Kept by host, which saves a key and a signature for each connection and lets clients resume.
+    acceptors: RefCell<HashMap<String, TlsAcceptor>>,
     /// Connects to upstream servers.
     pub connector: TlsConnector,
 }
@@ -50,12 +57,26 @@ impl Authority {
         let key = KeyPair::from_pem(&std::fs::read_to_string(dir.join(KEY))?)?;
         Ok(Self {
             issuer: Issuer::new(ca_params(), key),
+            acceptors: RefCell::default(),
             connector: Arc::new(client).into(),
         })
     }
 
-    /// Creates a TLS acceptor with a certificate issued for `host`.
+    /// Returns a TLS acceptor with a certificate issued for `host`.
     pub(crate) fn acceptor(&self, host: &str) -> BoxedResult<TlsAcceptor> {
+        let mut acceptors = self.acceptors.borrow_mut();
+        if let Some(known) = acceptors.get(host) {
+            return Ok(known.clone());
+        }
+        if acceptors.len() >= ACCEPTORS_MAX {
+            acceptors.clear();
+        }
+        let acceptor = self.new_acceptor(host)?;
+        acceptors.insert(host.to_owned(), acceptor.clone());
+        Ok(acceptor)
+    }
+
+    fn new_acceptor(&self, host: &str) -> BoxedResult<TlsAcceptor> {
         let (mut params, key) = (
             CertificateParams::new([host.to_owned()])?,
             KeyPair::generate()?,

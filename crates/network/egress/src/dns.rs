@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use prism_dns::{Transport, edns_record, fit_datagram, forward, read_message, write_message};
-use prism_types::{Destination, EgressRule, HOST_NAMES};
+use prism_types::HOST_NAMES;
 use simple_dns::rdata::RData;
 use simple_dns::{CLASS, Packet, PacketFlag, QTYPE, RCODE, ResourceRecord, TYPE};
 use tokio::net::TcpStream;
@@ -50,8 +50,9 @@ async fn answer(relay: &Relay, bytes: &[u8]) -> Option<Vec<u8>> {
             .bytes()
             .all(|b| b.is_ascii_alphanumeric() || b"-_.".contains(&b));
     let is_host = HOST_NAMES.contains(&&*name);
+    let model_service = policy.models.service_address(&name);
     let mut is_gateway_down = false;
-    if !is_host && relay.inside.member.is_some() {
+    if !is_host && model_service.is_none() && relay.inside.member.is_some() {
         let reply = name_servers::ask_gateway(&relay.inside, bytes).await;
         if let Some(answer) = reply.as_deref().and_then(name_servers::final_answer) {
             return Some(answer);
@@ -66,6 +67,8 @@ async fn answer(relay: &Relay, bytes: &[u8]) -> Option<Vec<u8>> {
     let sanitized = sanitized.build_bytes_vec().ok()?;
     let found = if is_host {
         Ok(vec![V4.host])
+    } else if let Some(address) = model_service {
+        look_up_model_service(relay, &name, address).await
     } else if is_gateway_down && looks_like_service(&name) {
         // Another resolver could return an unrelated host, or an NXDOMAIN that clients cache.
         Err(RCODE::ServerFailure)
@@ -103,6 +106,20 @@ async fn answer(relay: &Relay, bytes: &[u8]) -> Option<Vec<u8>> {
     reply.build_bytes_vec_compressed().ok()
 }
 
+/// Answers with the address that leads to the relay, provided that the service exists.
+async fn look_up_model_service(
+    relay: &Relay,
+    name: &str,
+    address: IpAddr,
+) -> Result<Vec<IpAddr>, RCODE> {
+    let found = relay.model_services.look_up(&relay.inside, name).await;
+    if found == Err(RCODE::NameError) {
+        let denial = format!("{name} (no workload of this name is reachable)");
+        relay.policy.record_denial(denial);
+    }
+    found.map(|_| vec![address])
+}
+
 fn looks_like_service(name: &str) -> bool {
     !name.trim_start_matches("tasks.").contains('.')
         || name.ends_with(prism_types::service_net::DOMAIN)
@@ -117,10 +134,12 @@ fn map_loopback(address: IpAddr) -> IpAddr {
 }
 
 async fn look_up(relay: &Relay, name: &str, query: &[u8]) -> Result<Vec<IpAddr>, RCODE> {
-    // Resolve hosts that receive credentials on the node, so that a name server from the user's
-    // spec cannot redirect them.
+    // Resolve hosts that receive credentials or model keys on the node, so that a name server from
+    // the user's spec cannot redirect them.
     let credentials = &relay.policy.settings.credentials;
-    if !relay.name_servers.is_empty() && !credentials.iter().any(|it| it.host.has_name(name)) {
+    let gets_secrets =
+        credentials.iter().any(|it| it.host.has_name(name)) || relay.policy.models.has_name(name);
+    if !relay.name_servers.is_empty() && !gets_secrets {
         let reply = forward(&relay.name_servers, query, Transport::UdpThenTcp).await;
         let found = prism_dns::addresses(&reply.ok_or(RCODE::ServerFailure)?)?;
         return Ok(found
@@ -133,13 +152,7 @@ async fn look_up(relay: &Relay, name: &str, query: &[u8]) -> Result<Vec<IpAddr>,
     }
     let found = timeout(PROXIED_LOOKUP_TIMEOUT, look_up_on_host(name)).await;
     // After a timeout the name could still resolve to a private address, which the proxy would then connect to.
-    if found.is_err()
-        && !relay
-            .policy
-            .rules()
-            .iter()
-            .any(|rule| is_exact_name_rule(rule, name))
-    {
+    if found.is_err() && !relay.policy.has_exact_name(name) {
         relay.policy.record_denial(format!(
             "{name} (the node's DNS lookup timed out; list the exact name)"
         ));
@@ -150,11 +163,7 @@ async fn look_up(relay: &Relay, name: &str, query: &[u8]) -> Result<Vec<IpAddr>,
     Ok(placeholder.map_or(found, |address| vec![address]))
 }
 
-fn is_exact_name_rule(rule: &EgressRule, name: &str) -> bool {
-    matches!(&rule.to, Destination::Name(listed) if listed == name)
-}
-
-async fn look_up_on_host(name: &str) -> Result<Vec<IpAddr>, RCODE> {
+pub(crate) async fn look_up_on_host(name: &str) -> Result<Vec<IpAddr>, RCODE> {
     match tokio::net::lookup_host((name, 0)).await {
         Ok(found) => Ok(found
             .map(|found| map_loopback(found.ip().to_canonical()))
@@ -168,18 +177,5 @@ async fn look_up_on_host(name: &str) -> Result<Vec<IpAddr>, RCODE> {
             Err(RCODE::ServerFailure)
         }
         Err(_) => Err(RCODE::NameError),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn broad_rules_do_not_name_a_host_exactly() {
-        let names = |rule: &str| is_exact_name_rule(&rule.parse().unwrap(), "a.good.test");
-        assert!(names("a.good.test"));
-        assert!(!names("*.good.test"));
-        assert!(!names("internet"));
     }
 }

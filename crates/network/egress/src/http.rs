@@ -1,158 +1,74 @@
-//! HTTP/1 proxy that checks each request's host and injects that host's credentials.
+//! HTTP/1 proxy that checks each request, injects its host's credentials, and hands the calls to
+//! model APIs to the meter.
 
+use std::cell::Cell;
 use std::error::Error;
 use std::io;
 use std::pin::{Pin, pin};
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
-use http_body_util::{Either, Full};
+use http_body_util::Full;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
-use hyper::header::{CONTENT_LENGTH, HOST, HeaderName, TRANSFER_ENCODING, UPGRADE};
-use hyper::http::uri::Authority;
+use hyper::header::{CONTENT_LENGTH, CONTENT_TYPE, TRANSFER_ENCODING};
 use hyper::upgrade::OnUpgrade;
 use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
+use prism_meter::BoxedBody;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::sync::Mutex;
 
+use crate::access::{HostAccess, Refusal};
 use crate::authority::BoxedResult;
 use crate::egress_proxy::ProxyHop;
-use crate::policy::{Policy, Route};
+use crate::policy::Route;
 use crate::proxy_login;
+use crate::relay::Relay;
+use crate::upstream::Upstream;
 
 pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
-/// The route to the upstream server and, for TLS, its verified host name.
-type Upstream<'a> = (&'a Route, Option<&'a str>);
+/// The client's and the server's side of a connection that has switched protocols.
+type Upgrades = Cell<Option<(OnUpgrade, OnUpgrade)>>;
 
-/// Checks a request against the policy and injects credentials. Returns `None` if it is not allowed.
-fn admit(
-    policy: &Policy,
-    (route, verified_host): Upstream<'_>,
-    request: &mut Request<Incoming>,
-) -> Option<()> {
-    let host_header = request.headers().get(HOST)?.clone();
-    let authority = Authority::try_from(host_header.as_bytes())
-        .ok()
-        .filter(|it| !it.as_str().contains('@'))?;
-    let host = authority.host().trim_end_matches('.').to_ascii_lowercase();
-    // CONNECT leads to other hosts, and TRACE echoes credentials. Some proxies ignore case.
-    let method = request.method().as_str().to_ascii_uppercase();
-    let is_safe = !matches!(method.as_str(), "CONNECT" | "TRACE")
-        && request.uri().authority().is_none_or(|it| *it == authority);
-    (is_safe
-        && verified_host.is_none_or(|verified_host| verified_host == host)
-        && policy.admits(route, &host))
-    .then_some(())?;
-    let headers = request.headers_mut();
-    headers.insert(HOST, host_header);
-    // Allow only WebSocket upgrades. HTTP/2 would hide the host names of later requests.
-    if let Some(protocol) = headers
-        .remove(UPGRADE)
-        .filter(|to| to.as_bytes().eq_ignore_ascii_case(b"websocket"))
-    {
-        headers.insert(UPGRADE, protocol);
-    }
-    for credential in policy
-        .credentials(route, &host)
-        .filter(|credential| credential.tls == verified_host.is_some())
-    {
-        let (name, value) = credential.header.split_once(": ")?;
-        headers.insert(HeaderName::try_from(name).ok()?, value.try_into().ok()?);
-    }
-    match &route.proxy {
-        Some(proxy) if proxy.forwards_requests() => proxy.rewrite(request),
-        _ => Some(()),
-    }
-}
-
-async fn response_for_client(
-    route: &Route,
-    mut response: Response<Incoming>,
-) -> Response<Either<Full<Bytes>, UpstreamBody>> {
-    if let Some(login) = route.proxy.as_ref().and_then(ProxyHop::forwarded_login) {
-        proxy_login::remove_from_headers(response.headers_mut(), login);
-        if response.status().as_u16() >= 400 {
-            let page = proxy_login::check_error_page(response, login).await;
-            return page.map(|body| Either::Left(Full::new(body)));
-        }
-    }
-    let ends_by_closing = ![CONTENT_LENGTH, TRANSFER_ENCODING]
-        .iter()
-        .any(|name| response.headers().contains_key(name));
-    response.map(|body| {
-        Either::Right(UpstreamBody {
-            body,
-            ends_by_closing,
-        })
-    })
-}
-
-/// The same limit as on routes.
-const RESPONSE_HEADERS_MAX: usize = 1_000;
-
+/// Serves a client until either side closes. `verified_host` is the server's name, if it uses TLS.
 pub(crate) async fn proxy_connection(
-    policy: &Policy,
-    to: Upstream<'_>,
+    relay: &Relay,
+    (route, verified_host): (&Route, Option<&str>),
     client: Box<dyn Stream>,
     server: Box<dyn Stream>,
 ) -> BoxedResult<()> {
-    let (sender, upstream) = hyper::client::conn::http1::Builder::new()
-        .max_headers(RESPONSE_HEADERS_MAX)
-        .preserve_header_case(true)
-        .title_case_headers(true)
-        .handshake(TokioIo::new(server))
-        .await?;
-    let (sender, upgraded) = (
-        &Mutex::new(sender),
-        &std::cell::Cell::new(None::<(OnUpgrade, OnUpgrade)>),
-    );
-    let service = hyper::service::service_fn(|mut request: Request<Incoming>| async move {
-        if admit(policy, to, &mut request).is_none() {
-            let why = Full::new(Bytes::from_static(
-                b"prism: `network` does not allow this request's host\n",
-            ));
-            return BoxedResult::Ok(
-                Response::builder()
-                    .status(StatusCode::FORBIDDEN)
-                    .body(Either::Left(why))?,
-            );
-        }
-        let (client_upgrade, mut sender) = (hyper::upgrade::on(&mut request), sender.lock().await);
-        sender.ready().await?;
-        let mut response = sender.send_request(request).await?;
-        if response.status() == StatusCode::SWITCHING_PROTOCOLS {
-            upgraded.set(Some((client_upgrade, hyper::upgrade::on(&mut response))));
-        }
-        Ok(response_for_client(to.0, response).await)
-    });
+    let (upstream, mut task) = Upstream::new(relay, route, verified_host, server).await?;
+    let (upstream, upgrades) = (&upstream, &Upgrades::default());
+    let service = hyper::service::service_fn(|request| respond(upstream, upgrades, request));
+    let is_metered = !route.apis.is_empty();
     let mut builder = hyper::server::conn::http1::Builder::new();
     builder
         .preserve_header_case(true)
         .auto_date_header(false)
-        // Clients such as `nc` close their write side after sending the request.
-        .half_close(to.1.is_none())
+        // Clients such as `nc` close their write side after sending the request. That looks like a
+        // disconnect, which must cancel a model call.
+        .half_close(verified_host.is_none() && !is_metered)
         .header_read_timeout(None);
+    if let Some(max) = route.buffer_max() {
+        builder.max_buf_size(max);
+    }
     let mut downstream = pin!(
         builder
             .serve_connection(TokioIo::new(client), service)
             .with_upgrades()
     );
-    // Dropping the set aborts the upstream connection, so the server notices when the client disconnects.
-    let mut task = tokio::task::JoinSet::new();
-    task.spawn_local(upstream.with_upgrades());
     tokio::select! {
         biased;
         done = &mut downstream => done?,
-        _ = task.join_next() => {
+        // A model API's client keeps its connection, because its next call dials again.
+        _ = task.join_next(), if !is_metered => {
             downstream.as_mut().graceful_shutdown();
             downstream.await?;
         }
     }
-    if let Some((client, server)) = upgraded.take() {
+    if let Some((client, server)) = upgrades.take() {
         tokio::io::copy_bidirectional(
             &mut TokioIo::new(client.await?),
             &mut TokioIo::new(server.await?),
@@ -160,6 +76,74 @@ pub(crate) async fn proxy_connection(
         .await?;
     }
     Ok(())
+}
+
+async fn respond(
+    upstream: &Upstream<'_>,
+    upgrades: &Upgrades,
+    request: Request<Incoming>,
+) -> BoxedResult<Response<BoxedBody>> {
+    let (relay, (mut head, body)) = (upstream.relay, request.into_parts());
+    let access = relay
+        .policy
+        .admit(upstream.route, upstream.verified_host, &mut head);
+    match (access, &relay.meter) {
+        (Ok(HostAccess::Metered(apis)), Some(meter)) => {
+            let api = meter.select(&apis, &head);
+            let send = async |request| forward(upstream, request).await;
+            Ok(meter.call(api, Request::from_parts(head, body), send).await)
+        }
+        (Ok(HostAccess::Metered(_)), None) => refuse(&Refusal::Host),
+        (Ok(HostAccess::Open | HostAccess::Filtered), _) => {
+            let mut request = Request::from_parts(head, BoxedBody::new(body));
+            let client_upgrade = hyper::upgrade::on(&mut request);
+            let mut response = forward(upstream, request).await?;
+            if response.status() == StatusCode::SWITCHING_PROTOCOLS {
+                upgrades.set(Some((client_upgrade, hyper::upgrade::on(&mut response))));
+            }
+            Ok(response)
+        }
+        (Err(refusal), _) => refuse(&refusal),
+    }
+}
+
+fn refuse(refusal: &Refusal) -> BoxedResult<Response<BoxedBody>> {
+    let text = Bytes::from(format!("prism: {refusal}\n"));
+    Ok(Response::builder()
+        .status(StatusCode::FORBIDDEN)
+        // Git shows an error's body only if it has this type.
+        .header(CONTENT_TYPE, "text/plain")
+        .body(BoxedBody::new(Full::new(text)))?)
+}
+
+/// Sends an admitted request, directly or through the egress proxy.
+async fn forward(
+    upstream: &Upstream<'_>,
+    mut request: Request<BoxedBody>,
+) -> BoxedResult<Response<BoxedBody>> {
+    let proxy = upstream.route.proxy.as_ref();
+    if let Some(proxy) = proxy.filter(|proxy| proxy.forwards_requests())
+        && proxy.rewrite(&mut request).is_none()
+    {
+        return refuse(&Refusal::Host);
+    }
+    let mut response = upstream.send(request).await?;
+    if let Some(login) = proxy.and_then(ProxyHop::forwarded_login) {
+        proxy_login::remove_from_headers(response.headers_mut(), login);
+        if response.status().as_u16() >= 400 {
+            let page = proxy_login::check_error_page(response, login).await;
+            return Ok(page.map(|body| BoxedBody::new(Full::new(body))));
+        }
+    }
+    let ends_by_closing = ![CONTENT_LENGTH, TRANSFER_ENCODING]
+        .iter()
+        .any(|name| response.headers().contains_key(name));
+    Ok(response.map(|body| {
+        BoxedBody::new(UpstreamBody {
+            body,
+            ends_by_closing,
+        })
+    }))
 }
 
 /// An upstream response body. Many servers close without a TLS `close_notify`, which clients accept

@@ -6,10 +6,11 @@ use std::io::Cursor;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
+use crate::access::HostAccess;
 use crate::authority::BoxedResult;
 use crate::policy::Route;
 use crate::relay::Relay;
-use crate::{http, tcp};
+use crate::{http, tcp, upstream};
 
 /// Maximum number of bytes to buffer while detecting the protocol.
 const SNIFF_BYTES_MAX: usize = 64 << 10;
@@ -25,18 +26,24 @@ enum Protocol {
     Other,
 }
 
+/// Matches every TLS record type, because servers skip some before the `ClientHello`.
+fn is_tls_record(first: u8) -> bool {
+    (20..=24).contains(&first)
+}
+
 /// Detects the protocol from a connection's first bytes. Returns `None` if more are needed.
 fn protocol(mut prefix: &[u8]) -> Option<Protocol> {
     match prefix.first()? {
-        // Match every TLS record type, because servers skip some before the `ClientHello`.
-        20..=24 => {
+        first if is_tls_record(*first) => {
             let mut acceptor = rustls::server::Acceptor::default();
             while acceptor.read_tls(&mut prefix).is_ok_and(|read| read > 0) {}
             let hello = acceptor.accept().transpose()?.ok();
             Some(Protocol::Tls(
                 hello
                     .and_then(|hello| {
-                        Some(hello.client_hello().server_name()?.to_ascii_lowercase())
+                        let hello = hello.client_hello();
+                        let name = hello.server_name()?.trim_end_matches('.');
+                        Some(name.to_ascii_lowercase())
                     })
                     .unwrap_or_default(),
             ))
@@ -77,11 +84,16 @@ pub(crate) async fn inspect_and_forward(
     server: TcpStream,
 ) -> BoxedResult<()> {
     let (mut prefix, mut greeting) = (Vec::with_capacity(4_096), [0]);
+    // On such a route, only a TLS handshake that names a model API is of interest.
+    let is_unrestricted = relay.policy.is_unrestricted(route);
     let protocol = loop {
         tokio::select! {
             read = client.read_buf(&mut prefix) => if read? == 0 { break Protocol::Other },
             () = tokio::time::sleep(SNIFF_TIMEOUT), if !prefix.is_empty() => return reject_unknown_host(relay, route, "a protocol that may be HTTP"),
             _ = server.peek(&mut greeting) => break Protocol::Other,
+        }
+        if is_unrestricted && !prefix.first().copied().is_some_and(is_tls_record) {
+            break Protocol::Other;
         }
         match protocol(&prefix) {
             Some(known) => break known,
@@ -89,7 +101,7 @@ pub(crate) async fn inspect_and_forward(
             None => {}
         }
     };
-    if prefix.starts_with(b"PRI * HTTP/2") {
+    if !is_unrestricted && prefix.starts_with(b"PRI * HTTP/2") {
         return reject_unknown_host(relay, route, "HTTP/2 without TLS");
     }
     forward_as(protocol, (relay, route), prefix, client, server).await
@@ -102,61 +114,71 @@ async fn forward_as(
     client: TcpStream,
     mut server: TcpStream,
 ) -> BoxedResult<()> {
-    let replayed = |prefix: Vec<u8>, client: TcpStream| {
-        let (from, to) = client.into_split();
-        tokio::io::join(Cursor::new(prefix).chain(from), to)
-    };
-    match (protocol, &relay.authority) {
-        (Protocol::Http, _) => {
-            http::proxy_connection(
-                &relay.policy,
-                (route, None),
-                Box::new(replayed(prefix, client)),
-                Box::new(server),
-            )
-            .await
+    match protocol {
+        Protocol::Http => {
+            let client = Box::new(replayed(prefix, client));
+            return http::proxy_connection(relay, (route, None), client, Box::new(server)).await;
         }
-        (Protocol::Tls(host), _) if !relay.policy.admits(route, &host) => {
-            Ok(client.set_zero_linger()?)
+        Protocol::Tls(mut host) => {
+            // Clients send no server name to an IP address.
+            if host.is_empty() && route.is_guarded() {
+                host = route.to.ip().to_string();
+            }
+            let Some(access) = relay.policy.host_access(route, &host, true) else {
+                return Ok(client.set_zero_linger()?);
+            };
+            // At a filtered address, a request inside another host's TLS could name the filtered host.
+            if access != HostAccess::Open
+                || route.is_filtered
+                || relay.policy.credentials(route, &host).any(|it| it.tls)
+            {
+                return intercept((relay, route), &host, replayed(prefix, client), server).await;
+            }
         }
-        (Protocol::Tls(host), Some(authority))
-            if relay
-                .policy
-                .credentials(route, &host)
-                .any(|credential| credential.tls) =>
-        {
-            let server = authority
-                .connector
-                .connect(host.clone().try_into()?, server)
-                .await;
-            let server =
-                server.inspect_err(|e| relay.policy.record_denial(format!("{host} ({e})")))?;
-            let client = authority
-                .acceptor(&host)?
-                .accept(replayed(prefix, client))
-                .await?;
-            http::proxy_connection(
-                &relay.policy,
-                (route, Some(&host)),
-                Box::new(client),
-                Box::new(server),
-            )
-            .await
+        Protocol::Other if route.is_guarded() => {
+            if !prefix.is_empty() {
+                let denial = format!("{} (only HTTP/1 is allowed there)", route.to);
+                relay.policy.record_denial(denial);
+            }
+            return Ok(client.set_zero_linger()?);
         }
-        (Protocol::Other, _)
+        Protocol::Other
             if matches!(route.to.port(), 80 | 443)
                 && !route.allows_any_host
                 && !prefix.starts_with(b"SSH-")
                 && !prefix.is_empty() =>
         {
-            Ok(client.set_zero_linger()?)
+            return Ok(client.set_zero_linger()?);
         }
-        _ => {
-            server.write_all(&prefix).await?;
-            tcp::forward(client, server).await;
-            Ok(())
-        }
+        Protocol::Other => {}
     }
+    server.write_all(&prefix).await?;
+    tcp::forward(client, server).await;
+    Ok(())
+}
+
+/// The client's stream, with the bytes that were read to detect its protocol put back.
+fn replayed(prefix: Vec<u8>, client: TcpStream) -> impl http::Stream {
+    let (from, to) = client.into_split();
+    tokio::io::join(Cursor::new(prefix).chain(from), to)
+}
+
+/// Terminates TLS once the server has proved that it is `host`, and proxies the requests.
+async fn intercept(
+    (relay, route): (&Relay, &Route),
+    host: &str,
+    client: impl http::Stream + 'static,
+    server: TcpStream,
+) -> BoxedResult<()> {
+    let Some(authority) = &relay.authority else {
+        return reject_unknown_host(relay, route, "TLS");
+    };
+    let server = upstream::verify(relay, route, host, server).await?;
+    let mut client = Box::new(authority.acceptor(host)?.accept(client).await?);
+    if let Some(max) = route.buffer_max() {
+        client.get_mut().1.set_buffer_limit(Some(max));
+    }
+    http::proxy_connection(relay, (route, Some(host)), client, server).await
 }
 
 #[cfg(test)]

@@ -3,13 +3,17 @@
 
 #![forbid(unsafe_code)]
 
+mod access;
 mod authority;
 mod dns;
 mod egress_proxy;
+mod guarded_hosts;
 mod http;
 mod ingress;
 mod inspect;
 mod live_rules;
+mod model_origins;
+mod model_services;
 mod name_servers;
 mod namespace;
 mod packet;
@@ -17,12 +21,17 @@ mod placeholders;
 mod policy;
 mod proxy_login;
 mod relay;
+mod rules;
 mod settings;
 mod tcp;
+#[cfg(test)]
+mod tests;
 mod udp;
+mod upstream;
 
 pub use egress_proxy::{EgressProxy, ProxySettingError};
 pub use ingress::IngressAccess;
 pub use live_rules::replace_rules;
+pub use prism_meter::{MeterSettings, MeteredApi};
 pub use relay::maybe_relay;
 pub use settings::{Credential, GuestFiles, Settings, read_refusals, take_refusals};

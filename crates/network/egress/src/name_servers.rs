@@ -8,7 +8,7 @@ use simple_dns::{Packet, PacketFlag};
 use tokio::net::{TcpSocket, UdpSocket};
 
 use crate::namespace::SocketFactory;
-use crate::policy::Policy;
+use crate::policy::{Policy, Route};
 
 /// The servers in the `dns` setting that the egress rules allow. Fails if they allow none.
 pub(crate) fn configured(policy: &Policy) -> Result<Vec<SocketAddr>, String> {
@@ -17,7 +17,7 @@ pub(crate) fn configured(policy: &Policy) -> Result<Vec<SocketAddr>, String> {
         .iter()
         .filter_map(|server| policy.route((*server, PORT).into()));
     let allowed: Vec<_> = routes
-        .filter(|route| route.allows_any_host)
+        .filter(Route::carries_udp)
         .map(|route| route.to)
         .collect();
     match wanted.first() {

@@ -67,10 +67,15 @@ pub(crate) struct SocketFactory {
 }
 
 /// Configures the namespace. Returns a socket factory, the TUN device and a listener for each IP family.
-pub(crate) fn enter(namespace: OwnedFd) -> io::Result<(SocketFactory, File, Vec<TcpListener>)> {
+/// `queue_length` overrides the number of packets that the device holds for the relay.
+pub(crate) fn enter(
+    namespace: OwnedFd,
+    queue_length: Option<u32>,
+) -> io::Result<(SocketFactory, File, Vec<TcpListener>)> {
     let ((ready_tx, ready_rx), (jobs, queue)) = (mpsc::channel(), mpsc::channel::<NamespaceJob>());
     std::thread::Builder::new().spawn(move || {
-        let ready = set_up(&namespace).map(|parts| (parts, prism_runtime::member_address()));
+        let ready =
+            set_up(&namespace, queue_length).map(|parts| (parts, prism_runtime::member_address()));
         // The relay may have stopped waiting.
         let _ = ready_tx.send(ready);
         for job in queue {
@@ -118,13 +123,19 @@ impl SocketFactory {
     }
 }
 
-fn set_up(namespace: &OwnedFd) -> io::Result<(File, Vec<TcpListener>)> {
+fn set_up(namespace: &OwnedFd, queue_length: Option<u32>) -> io::Result<(File, Vec<TcpListener>)> {
     move_into_link_name_space(namespace.as_fd(), Some(LinkNameSpaceType::Network))?;
     let device = prism_sys::tun::open(INTERFACE).map_err(|e| {
         io::Error::other(format!("/dev/net/tun: {e}; the device must exist with mode 0666 (in a container, add --device /dev/net/tun)"))
     })?;
     let netlink = NetlinkSocket::route()?;
     let index = rustix::net::netdevice::name_to_index(&netlink, INTERFACE)?.to_ne_bytes();
+    if let Some(length) = queue_length {
+        let link = [[0; 4], index, [0; 4], [0; 4]].concat();
+        let attribute = (libc::IFLA_TXQLEN, &length.to_ne_bytes()[..]);
+        // The default length works too, with more retransmissions.
+        let _ = request(&netlink, libc::RTM_SETLINK, &link, attribute);
+    }
     let up = libc::IFF_UP.to_ne_bytes();
     request(
         &netlink,

@@ -6,22 +6,26 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::path::PathBuf;
 use std::rc::Rc;
 
-use prism_types::{Destination, EgressRule, is_private};
+use prism_types::{EgressRule, is_private};
 use tokio::sync::watch;
 
 use crate::egress_proxy::ProxyHop;
+use crate::model_origins::ModelOrigins;
 use crate::namespace::{V4, V6};
 use crate::placeholders::{Placeholders, ProxiedHost, is_public_name};
+use crate::rules::Rules;
 use crate::{Credential, IngressAccess, Settings};
 
 const ADDRESSES_MAX: usize = 16_384;
 const NAMES_PER_ADDRESS_MAX: usize = 16;
 const REPORTED_DENIALS_MAX: usize = 4;
+/// Runs keep many model streams open, and each of their HTTP and TLS buffers can grow to this size.
+const METERED_BUFFER_MAX: usize = 32 << 10;
 
 pub(crate) struct Policy {
     pub settings: Settings,
-    /// The current rules, including the hosts of credentials.
-    rules: watch::Sender<Rc<[EgressRule]>>,
+    pub models: ModelOrigins,
+    rules: watch::Sender<Rc<Rules>>,
     /// The host names that the sandbox resolved, keyed by the addresses returned to it.
     resolved: RefCell<HashMap<IpAddr, Vec<String>>>,
     placeholders: RefCell<Placeholders>,
@@ -42,6 +46,29 @@ pub(crate) struct Route {
     pub proxy: Option<ProxyHop>,
     /// Whether `to` is a placeholder, because only the proxy can resolve the host.
     pub needs_proxy: bool,
+    /// The model service that `to` stands for.
+    pub service: Option<String>,
+    /// The model APIs at this address and port.
+    pub apis: Vec<usize>,
+    /// Whether this address and port serve a host that only request rules allow.
+    pub is_filtered: bool,
+}
+
+impl Route {
+    /// Whether the relay must refuse traffic that does not name its host.
+    pub(crate) fn is_guarded(&self) -> bool {
+        self.is_filtered || !self.apis.is_empty()
+    }
+
+    /// Rules by host name do not apply, because a datagram does not identify the host it is for.
+    pub(crate) fn carries_udp(&self) -> bool {
+        self.allows_any_host && !self.needs_proxy && self.service.is_none() && !self.is_guarded()
+    }
+
+    /// The limit in bytes on each buffer of a proxied connection, if it differs from the default.
+    pub(crate) fn buffer_max(&self) -> Option<usize> {
+        (!self.apis.is_empty()).then_some(METERED_BUFFER_MAX)
+    }
 }
 
 /// Whether an address belongs to this host or to one of its IPv6 /64 prefixes. Home and office
@@ -67,18 +94,13 @@ fn is_public(address: IpAddr) -> bool {
     !is_private(address) && !is_local(address)
 }
 
-fn with_credentials(allow: &[EgressRule], settings: &Settings) -> Rc<[EgressRule]> {
-    let hosts = settings
-        .credentials
-        .iter()
-        .map(|credential| &credential.host);
-    allow.iter().chain(hosts).cloned().collect()
-}
-
 impl Policy {
     pub(crate) fn new(settings: Settings, refusals_file: PathBuf) -> Self {
+        let rules = Rules::new(&settings.allow, &settings.credentials);
+        let models = settings.meter.as_ref().map(ModelOrigins::new);
         Self {
-            rules: watch::Sender::new(with_credentials(&settings.allow, &settings)),
+            rules: watch::Sender::new(Rc::new(rules)),
+            models: models.unwrap_or_default(),
             settings,
             resolved: RefCell::default(),
             placeholders: RefCell::default(),
@@ -87,30 +109,52 @@ impl Policy {
         }
     }
 
-    pub(crate) fn rules(&self) -> Rc<[EgressRule]> {
+    pub(crate) fn rules(&self) -> Rc<Rules> {
         Rc::clone(&self.rules.borrow())
     }
 
     pub(crate) fn replace_rules(&self, allow: &[EgressRule]) {
-        self.rules
-            .send_replace(with_credentials(allow, &self.settings));
+        let rules = Rules::new(allow, &self.settings.credentials);
+        self.rules.send_replace(Rc::new(rules));
     }
 
     /// Completes when new rules no longer allow everything that `route` can carry.
     pub(crate) async fn revoked(&self, requested: SocketAddr, route: &Route) {
+        let old = self.rules();
         let covers = |new: Route| {
+            let keeps_filter = route.is_filtered
+                && self
+                    .rules()
+                    .keeps_request_rules(&old, route.to, &route.names);
             new.allows_any_host
-                || !route.allows_any_host && route.names.iter().all(|name| new.names.contains(name))
+                || !route.allows_any_host
+                    && route.names.iter().all(|name| new.names.contains(name))
+                    && (!new.is_filtered || keeps_filter)
         };
         let mut changes = self.rules.subscribe();
         while changes.changed().await.is_ok() && self.route_tcp(requested).is_some_and(covers) {}
     }
 
+    fn has_name(&self, name: &str) -> bool {
+        self.rules().has_name(name) || self.models.has_name(name)
+    }
+
+    /// Whether a rule, secret or model API lists this name without a wildcard.
+    pub(crate) fn has_exact_name(&self, name: &str) -> bool {
+        self.rules().has_exact_name(name) || self.models.has_name(name)
+    }
+
     /// Whether the sandbox may resolve a name. Queries for other names could exfiltrate data.
     pub(crate) fn may_look_up(&self, name: &str) -> bool {
-        self.rules()
-            .iter()
-            .any(|rule| rule.to == Destination::Internet || rule.has_name(name))
+        self.rules().allows_internet(None) || self.has_name(name)
+    }
+
+    /// Whether at least some traffic to a name is allowed by that name.
+    fn reaches(&self, name: &str, port: u16) -> bool {
+        let rules = self.rules();
+        rules.allows_name(name, port)
+            || rules.filters_name(name, port)
+            || self.models.names(port).any(|origin| origin == name)
     }
 
     pub(crate) fn record_lookup(&self, name: &str, address: IpAddr) {
@@ -119,17 +163,39 @@ impl Policy {
             .proxy
             .as_ref()
             .is_some_and(|proxy| proxy.excludes(name));
-        if !bypasses_proxy && !self.rules().iter().any(|rule| rule.has_name(name)) {
+        if !bypasses_proxy && !self.has_name(name) {
             return;
         }
+        // Exact names are dropped last, so that lookups under a wildcard cannot displace a guarded host.
         let mut resolved = self.resolved.borrow_mut();
         if resolved.len() >= ADDRESSES_MAX {
-            resolved.clear();
+            resolved.retain(|_, names| names.first().is_some_and(|it| self.has_exact_name(it)));
+            if resolved.len() >= ADDRESSES_MAX / 2 {
+                resolved.clear();
+            }
         }
         let names = resolved.entry(address).or_default();
         names.retain(|known| known != name);
         names.insert(0, name.to_owned());
+        names.sort_by_key(|known| !self.has_exact_name(known));
         names.truncate(NAMES_PER_ADDRESS_MAX);
+    }
+
+    fn resolved_names(&self, address: IpAddr) -> Vec<String> {
+        let resolved = self.resolved.borrow();
+        resolved.get(&address).cloned().unwrap_or_default()
+    }
+
+    /// The guarded hosts that the node can resolve, unless one is known to be at `requested`.
+    pub(crate) fn guarded_candidates(&self, requested: SocketAddr) -> Vec<String> {
+        let (rules, port) = (self.rules(), requested.port());
+        let names = self.models.names(port).chain(rules.filtered_names(port));
+        let names = Vec::from_iter(names.filter(|it| !self.may_proxy(it)).map(str::to_owned));
+        let known = self.resolved_names(requested.ip());
+        match known.iter().any(|name| names.contains(name)) {
+            true => Vec::new(),
+            false => names,
+        }
     }
 
     /// Whether connections to a name may go through the egress proxy.
@@ -173,10 +239,8 @@ impl Policy {
 
     fn route_by_name(&self, host: ProxiedHost, requested: SocketAddr) -> Option<Route> {
         let (name, port) = (host.name, requested.port());
-        let all = self.rules();
-        let mut rules = all.iter().filter(|rule| rule.has_port(port));
-        let allows_any_host = rules.clone().any(|rule| rule.to == Destination::Internet);
-        if !allows_any_host && !rules.any(|rule| rule.has_name(&name)) {
+        let allows_any_host = self.rules().allows_internet(Some(port));
+        if !allows_any_host && !self.reaches(&name, port) {
             self.record_denial(format!("{name}:{port}"));
             return None;
         }
@@ -187,13 +251,27 @@ impl Policy {
             ));
             return None;
         }
+        let to = SocketAddr::new(host.address.unwrap_or(requested.ip()), port);
         Some(Route {
-            to: SocketAddr::new(host.address.unwrap_or(requested.ip()), port),
-            allows_any_host,
-            names: vec![name],
             proxy,
             needs_proxy: host.address.is_none(),
+            ..self.direct_route(to, allows_any_host, vec![name])
         })
+    }
+
+    fn direct_route(&self, to: SocketAddr, allows_any_host: bool, names: Vec<String>) -> Route {
+        let rules = self.rules();
+        let has_filtered_name = names.iter().any(|it| rules.filters_name(it, to.port()));
+        Route {
+            to,
+            allows_any_host,
+            is_filtered: !allows_any_host && (has_filtered_name || rules.filters_address(to)),
+            apis: self.models.at(to, &names),
+            names,
+            proxy: None,
+            needs_proxy: false,
+            service: None,
+        }
     }
 
     /// Returns the route to a destination, or `None` if the rules deny it.
@@ -210,30 +288,30 @@ impl Policy {
         if let Some(host) = self.placeholders.borrow().get(requested.ip()) {
             return self.route_by_name(host, requested);
         }
+        if let Some(service) = self.models.service_at(requested.ip()) {
+            // The service network decides which of the service's ports the run may reach.
+            return Some(Route {
+                service: Some(service.to_owned()),
+                ..self.direct_route(requested, true, Vec::new())
+            });
+        }
         let address = match requested.ip().to_canonical() {
             address if address == V4.host => Ipv4Addr::LOCALHOST.into(),
             address if address == V6.host => Ipv6Addr::LOCALHOST.into(),
             address => address,
         };
         let to = SocketAddr::new(address, requested.port());
-        let all = self.rules();
-        let rules = all.iter().filter(|rule| rule.has_port(to.port()));
-        let mut names = self
-            .resolved
-            .borrow()
-            .get(&requested.ip())
-            .cloned()
-            .unwrap_or_default();
+        let rules = self.rules();
+        let mut names = self.resolved_names(requested.ip().to_canonical());
         let known_as = names
             .first()
             .map_or(String::new(), |name| format!("{name} at "));
-        names.retain(|name| rules.clone().any(|rule| rule.has_name(name)));
-        let is_listed = rules
-            .clone()
-            .any(|rule| matches!(&rule.to, Destination::Range(range) if range.contains(address)));
+        names.retain(|name| self.reaches(name, to.port()));
+        let is_open = rules.allows_address(to);
+        let is_listed = is_open || rules.filters_address(to) || !self.models.at(to, &[]).is_empty();
         let allows_any_host =
-            is_listed || rules.clone().any(|rule| rule.to == Destination::Internet);
-        if !allows_any_host && names.is_empty() {
+            is_open || rules.allows_internet(Some(to.port())) && (!is_listed || is_public(address));
+        if !allows_any_host && !is_listed && names.is_empty() {
             self.record_denial(format!("{known_as}{to}"));
         } else if !is_listed && !is_public(address) && !ingress.is_some_and(|it| it.admits(to)) {
             self.record_denial(format!(
@@ -241,27 +319,17 @@ impl Policy {
             ));
         } else {
             return Some(Route {
-                to,
-                allows_any_host,
-                names,
                 proxy: self.proxy_for(to),
-                needs_proxy: false,
+                ..self.direct_route(to, allows_any_host, names)
             });
         }
         None
     }
 
-    /// Whether requests on this route may name `host`.
-    pub(crate) fn admits(&self, route: &Route, host: &str) -> bool {
-        let is_allowed = route.allows_any_host
-            || self
-                .rules()
-                .iter()
-                .any(|rule| rule.has_name(host) && rule.has_port(route.to.port()));
-        if !is_allowed {
-            self.record_denial(format!("{host:?} at {}", route.to));
-        }
-        is_allowed
+    /// Whether the rules allow any traffic on this route, and no secret needs adding to it.
+    pub(crate) fn is_unrestricted(&self, route: &Route) -> bool {
+        let has_secret = |name: &String| self.credentials(route, name).next().is_some();
+        route.allows_any_host && !route.is_guarded() && !route.names.iter().any(has_secret)
     }
 
     /// Returns a host's credentials, but only if the route's address was resolved from that host's name.

@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
+use prism_meter::Meter;
 use prism_types::{PublishedPort, RunId};
 use rustix::net::sockopt::{Timeout, set_socket_timeout};
 use tokio::io::unix::AsyncFd;
@@ -21,7 +22,9 @@ use tokio::task::{JoinSet, LocalSet, spawn_local};
 use tokio::time::sleep;
 
 use crate::authority::{Authority, BoxedResult};
+use crate::guarded_hosts::GuardedHosts;
 use crate::live_rules::RulesFile;
+use crate::model_services::ModelServices;
 use crate::namespace::{self, MTU, SocketFactory};
 use crate::packet::{self, Device};
 use crate::policy::Policy;
@@ -41,6 +44,10 @@ pub(crate) struct Relay {
     /// Name servers that replace the host's resolver, if any.
     pub name_servers: Vec<SocketAddr>,
     pub authority: Option<Authority>,
+    /// Set if the run has model APIs.
+    pub meter: Option<Rc<Meter>>,
+    pub model_services: ModelServices,
+    pub guarded_hosts: GuardedHosts,
     /// Addresses of the relay's listeners in the sandbox's namespace.
     pub listeners: Vec<SocketAddr>,
     pub tcp: RefCell<tcp::Flows>,
@@ -95,6 +102,9 @@ fn serve_run(listener: &UnixListener, dir: &Path, run: &str) -> BoxedResult<()> 
         loop {
             sleep(POLL_INTERVAL).await;
             if relay.tcp.borrow().open == 0 || exited_at.elapsed() > LINGER {
+                if let Some(meter) = &relay.meter {
+                    meter.close().await;
+                }
                 // Exit directly to avoid waiting for pending DNS lookups.
                 std::process::exit(0);
             }
@@ -123,12 +133,16 @@ pub(crate) fn drop_privileges() -> io::Result<()> {
 }
 
 async fn start(dir: &Path, run: &str, namespace: OwnedFd) -> BoxedResult<(Rc<Relay>, JoinSet<()>)> {
+    // Each connection takes two descriptors. Under a lower limit, fewer connections succeed.
+    let _ = prism_sys::creds::raise_open_files();
     let settings = Settings::read(dir)?;
     let instance = RunId::new(run).ok().filter(RunId::is_instance);
     let rules = instance
-        .map(|run| RulesFile::create(dir, &run, &settings.allow))
+        .map(|run| RulesFile::create(dir, &run, &settings))
         .transpose()?;
-    let (inside, device, listeners) = namespace::enter(namespace)?;
+    // Many model streams can become ready at once, and a dropped packet delays its stream by 200 ms.
+    let queue_length = settings.meter.as_ref().map(|_| tcp::OPEN_MAX as u32);
+    let (inside, device, listeners) = namespace::enter(namespace, queue_length)?;
     let mut ports = Vec::new();
     for PublishedPort {
         outside, inside, ..
@@ -141,18 +155,21 @@ async fn start(dir: &Path, run: &str, namespace: OwnedFd) -> BoxedResult<(Rc<Rel
             *inside,
         ));
     }
+    let authority = settings.intercepts_tls().then(|| Authority::read(dir));
+    let authority = authority.transpose()?;
+    let meter = match &settings.meter {
+        Some(meter) => Some(Meter::start(meter.clone(), RunId::new(run)?)),
+        None => None,
+    };
     let policy = Policy::new(settings, settings::refusals_file(dir, run));
     let relay = Rc::new(Relay {
         inside,
         name_servers: crate::name_servers::configured(&policy)?,
         device: Device(watch(device)?),
-        authority: policy
-            .settings
-            .credentials
-            .iter()
-            .any(|credential| credential.tls)
-            .then(|| Authority::read(dir))
-            .transpose()?,
+        authority,
+        meter,
+        model_services: ModelServices::default(),
+        guarded_hosts: GuardedHosts::default(),
         policy,
         listeners: listeners
             .iter()

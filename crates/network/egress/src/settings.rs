@@ -24,7 +24,8 @@ pub struct Settings {
     pub allow: Vec<EgressRule>,
     /// Ports published on the node.
     pub publish: Vec<PublishedPort>,
-    /// Credentials to inject into requests. Their hosts are implicitly allowed.
+    /// Credentials to inject into requests. Their hosts are implicitly allowed, unless a request
+    /// rule names them.
     pub credentials: Vec<Credential>,
     /// Name servers to use instead of the host's resolver. The rules must allow their port 53.
     #[serde(default)]
@@ -35,6 +36,9 @@ pub struct Settings {
     /// Set for workloads, which may call the cluster by its public name.
     #[serde(default)]
     pub ingress: Option<crate::IngressAccess>,
+    /// The model APIs, whose origins are implicitly allowed and reached only through the meter.
+    #[serde(default)]
+    pub meter: Option<prism_meter::MeterSettings>,
 }
 
 /// A header to inject into the requests to one host.
@@ -84,7 +88,7 @@ impl Settings {
             )?,
             roots: None,
         };
-        if self.credentials.iter().any(|credential| credential.tls) {
+        if self.intercepts_tls() {
             let ((key, certificate), roots) =
                 (authority::generate().map_err(io::Error::other)?, roots());
             put(KEY, &key)?;
@@ -92,6 +96,14 @@ impl Settings {
             files.roots = Some(put("trusted.pem", &(certificate + &roots))?);
         }
         Ok(files)
+    }
+
+    /// Whether the relay needs a certificate authority.
+    pub(crate) fn intercepts_tls(&self) -> bool {
+        let mut apis = self.meter.iter().flat_map(|meter| &meter.apis);
+        self.credentials.iter().any(|credential| credential.tls)
+            || self.allow.iter().any(EgressRule::intercepts_tls)
+            || apis.any(|metered| metered.api.origin().is_tls)
     }
 
     pub(crate) fn read(dir: &Path) -> io::Result<Self> {

@@ -17,6 +17,7 @@ use crate::namespace::{Addresses, is_resolver};
 use crate::packet::AddressPair;
 use crate::policy::Route;
 use crate::relay::Relay;
+use crate::upstream::dial;
 
 /// Number of ports for translated connections, allocated round-robin. A closed connection keeps its
 /// port until it is reused, so its last segments are still delivered.
@@ -178,25 +179,6 @@ async fn handshake(relay: &Relay, translated: AddressPair, syn: &TcpHeader) -> O
         .ok()
 }
 
-async fn dial(relay: &Relay, route: &Route) -> Option<TcpStream> {
-    if let Some(proxy) = &route.proxy {
-        return proxy
-            .connect()
-            .await
-            .map_err(|why| relay.policy.record_denial(why))
-            .ok();
-    }
-    match TcpStream::connect(route.to).await {
-        // Some servers bind `localhost` to the IPv6 loopback only.
-        Err(_) if route.to.ip() == std::net::Ipv4Addr::LOCALHOST => {
-            TcpStream::connect((std::net::Ipv6Addr::LOCALHOST, route.to.port()))
-                .await
-                .ok()
-        }
-        connected => connected.ok(),
-    }
-}
-
 /// Handles a connection until it closes. Returns `None` if it could not be established or was revoked.
 async fn connect(
     relay: &Rc<Relay>,
@@ -208,6 +190,7 @@ async fn connect(
         crate::dns::serve_tcp(relay, handshake(relay, translated, syn).await?).await;
         return Some(());
     }
+    relay.guarded_hosts.locate(&relay.policy, endpoints.1).await;
     let route = relay.policy.route_tcp(endpoints.1)?;
     tokio::select! {
         biased;
@@ -235,18 +218,11 @@ async fn serve(
         .is_some_and(ProxyHop::forwards_requests)
     {
         // On error, both peers see the connection close.
-        let _ = crate::http::proxy_connection(
-            &relay.policy,
-            (route, None),
-            Box::new(client),
-            Box::new(server),
-        )
-        .await;
-    } else if route.allows_any_host
-        && route
-            .names
-            .iter()
-            .all(|name| relay.policy.credentials(route, name).next().is_none())
+        let _ =
+            crate::http::proxy_connection(relay, (route, None), Box::new(client), Box::new(server))
+                .await;
+    } else if relay.policy.is_unrestricted(route)
+        && !relay.policy.models.has_tls_name_on(route.to.port())
     {
         forward(client, server).await;
     } else {
@@ -257,7 +233,7 @@ async fn serve(
 }
 
 /// Enables `TCP_NODELAY` and keepalive, because the sandbox's own socket options apply only as far as the relay.
-pub(crate) fn set_socket_options(streams: [&TcpStream; 2]) {
+pub(crate) fn set_socket_options<const N: usize>(streams: [&TcpStream; N]) {
     use rustix::net::sockopt::{set_socket_keepalive, set_tcp_keepidle};
     for stream in streams {
         // The connection may already be closed.

@@ -11,6 +11,7 @@ use tokio::task::{JoinSet, spawn_local};
 
 use crate::namespace::{MTU, is_resolver};
 use crate::packet::AddressPair;
+use crate::policy::Route;
 use crate::relay::Relay;
 
 const FLOWS_MAX: usize = 256;
@@ -42,7 +43,7 @@ impl Flows {
             relay
                 .policy
                 .route(*to)
-                .is_some_and(|route| route.allows_any_host)
+                .is_some_and(|route| route.carries_udp())
         });
     }
 
@@ -69,12 +70,7 @@ impl Flows {
             .get(&endpoints)
             .is_none_or(mpsc::Sender::is_closed)
         {
-            // Rules by host name do not apply, because a datagram does not identify the host it is for.
-            let Some(route) = relay
-                .policy
-                .route(to)
-                .filter(|route| route.allows_any_host && !route.needs_proxy)
-            else {
+            let Some(route) = relay.policy.route(to).filter(Route::carries_udp) else {
                 return;
             };
             self.open.retain(|_, flow| !flow.is_closed());

@@ -112,6 +112,9 @@ fn set_network(
         Err(e) if e.kind() == std::io::ErrorKind::NotFound => {
             Err(needs_restart("was started by an older version"))
         }
+        Err(e) if e.kind() == std::io::ErrorKind::Unsupported => Err(needs_restart(
+            "was started without the certificate that request rules for HTTPS need",
+        )),
         Err(e) => {
             let message = format!("cannot write the network rules of sandbox {id}: {e}");
             Err(Rejection::retryable(Reason::Internal, message))

@@ -11,6 +11,7 @@ import "./pages/stacks.js";
 import "./pages/builds.js";
 import "./pages/sandboxes.js";
 import "./pages/agents.js";
+import "./pages/conversations.js";
 import "./pages/pools.js";
 import "./pages/live.js";
 import "./pages/administration.js";

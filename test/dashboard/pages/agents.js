@@ -137,7 +137,7 @@ browserTest("an agent's steps are paged, its request is denied and its budget is
   await tab.open("/ui/agents/reader?cursor=invalid");
   await tab.see(".notice", "Cannot show the steps");
   await tab.follow("Resume…");
-  await tab.fill("Tokens", "5000");
+  await tab.fill("Reported tokens", "5000");
   await tab.press("Resume");
   await tab.see("#budget", "1,200 of 5,000");
   await tab.follow("Newest first");

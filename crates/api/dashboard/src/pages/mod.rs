@@ -9,6 +9,7 @@ mod events;
 mod impact;
 mod jobs;
 mod logs;
+mod model_calls;
 mod namespaces;
 mod nodes;
 mod overview;
@@ -39,6 +40,7 @@ pub(crate) fn routes() -> Router {
         .merge(impact::routes())
         .merge(jobs::routes())
         .merge(logs::routes())
+        .merge(model_calls::routes())
         .merge(namespaces::routes())
         .merge(nodes::routes())
         .merge(overview::routes())

@@ -1,15 +1,21 @@
 //! Pauses, cancels and removes agents.
 
 use prism_api::agent::{AgentState, AgentView};
-use prism_api::{ApiRequest, Op, routes};
+use prism_api::{ApiRequest, ModelBudgetView, Op, routes};
 
 use super::{agent_url, selected, usage};
 use crate::api::PageRequest;
+use crate::pages::model_calls::{budget_url, can_change, is_spent};
 use crate::ui::{Action, Layout};
 use crate::{PageContext, PageResult};
 
 /// Adds the buttons that fit the agent's state.
-pub(super) fn add_buttons(cx: &PageContext, agent: &AgentView, mut layout: Layout) -> Layout {
+pub(super) fn add_buttons(
+    cx: &PageContext,
+    agent: &AgentView,
+    models: Option<&ModelBudgetView>,
+    mut layout: Layout,
+) -> Layout {
     let (name, state) = (&agent.name, agent.state);
     let url = |suffix: &str| agent_url(cx, agent, suffix, &[]);
     let is_active = !state.is_finished() && state != AgentState::Cancelling;
@@ -19,6 +25,12 @@ pub(super) fn add_buttons(cx: &PageContext, agent: &AgentView, mut layout: Layou
     ) && agent.reason.as_deref() != Some("parent_paused");
     let needs_form =
         agent.divergence.is_some() || agent.needs_decision || usage::is_over_budget(agent);
+    // Such an agent continues by itself once the limit is raised.
+    let has_spent_models =
+        agent.reason.as_deref() == Some("budget_reached") && models.is_some_and(is_spent);
+    if has_spent_models && models.is_some_and(|budget| can_change(cx, budget)) {
+        layout = layout.link("Raise model budget…", budget_url(cx, &agent.id.to_string()));
+    }
     if can_resume && needs_form && cx.can(Op::AgentResume) {
         layout = layout.link("Resume…", url("/resume"));
     }
@@ -38,7 +50,11 @@ pub(super) fn add_buttons(cx: &PageContext, agent: &AgentView, mut layout: Layou
             "Stop {name} and its sub-agents, and delete their steps and files?"
         ));
     layout
-        .action(resume.primary().when(can_resume && !needs_form))
+        .action(
+            resume
+                .primary()
+                .when(can_resume && !needs_form && !has_spent_models),
+        )
         .action(pause.when(is_active && !state.is_settled()))
         .action(cancel.when(is_active))
         .action(remove)

@@ -4,9 +4,10 @@ use askama::Template;
 use askama::filters::HtmlSafe;
 use prism_api::agent::{AgentView, ApprovalAnswer, ApprovalView};
 use prism_api::{Op, Page, routes};
+use prism_types::agent::StepLabel;
 
 use super::json::JsonBlock;
-use super::{agent_path, selected};
+use super::{END_ANCHOR, agent_path, selected};
 use crate::api::PageRequest;
 use crate::ui::Cell;
 use crate::urls::segment;
@@ -86,7 +87,7 @@ fn card(cx: &PageContext, approval: ApprovalView) -> ApprovalCard {
         expires: approval.expires.map(|at| Cell::ago(cx, at)),
         url: cx.url_in(&format!("{path}/approvals/{id}"), namespace),
         prompt: approval.prompt,
-        step: approval.step,
+        step: StepLabel::of(&approval.step, "approval", None).name,
     }
 }
 
@@ -103,9 +104,9 @@ pub(super) async fn answer(cx: PageContext, form: FormData) -> PageResult {
         .exact_json(&answer)
         .open(&cx)
         .await?;
-    let path = match form.get("from_agent") {
-        "" => "/ui/agents".to_owned(),
-        name => agent_path(name),
+    let (path, anchor) = match form.get("from_agent") {
+        "" => ("/ui/agents".to_owned(), ""),
+        name => (agent_path(name), END_ANCHOR),
     };
-    cx.redirect(&cx.url_in(&path, form.get("from_namespace")))
+    cx.redirect(&(cx.url_in(&path, form.get("from_namespace")) + anchor))
 }

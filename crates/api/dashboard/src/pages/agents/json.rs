@@ -6,6 +6,7 @@ use askama::filters::HtmlSafe;
 use axum::body::Body;
 use prism_api::agent::Json;
 
+use super::conversation::fetch_finished_turn;
 use super::{fetch_agent, steps};
 use crate::api::attachment;
 use crate::{PageContext, PageError, PageResult, format};
@@ -58,7 +59,7 @@ pub(super) fn shorten(text: &str, chars: usize) -> String {
 }
 
 /// Indents compact JSON, or the start of it.
-pub(super) fn indent(json: &str) -> String {
+pub(crate) fn indent(json: &str) -> String {
     let mut text = String::new();
     let (mut depth, mut in_string) = (0_usize, false);
     let mut chars = json.chars().peekable();
@@ -86,11 +87,18 @@ pub(super) fn indent(json: &str) -> String {
     text
 }
 
-/// Sends a step's result, the agent's input or the agent's result.
+/// Sends a step's result, a turn's message or result, or the agent's input or result.
 pub(super) async fn download(cx: PageContext) -> PageResult {
     let agent = fetch_agent(&cx).await?;
     let (file_name, value) = match (cx.query("step"), cx.query("field")) {
         (Some(_), _) => ("result.json", steps::fetch_step(&cx, &agent).await?.result),
+        (None, field) if cx.query("turn").is_some() => {
+            let turn = fetch_finished_turn(&cx, &agent).await?;
+            match field {
+                Some("body") => ("message.json", turn.and_then(|turn| turn.body)),
+                _ => ("result.json", turn.and_then(|turn| turn.result)),
+            }
+        }
         (None, Some("input")) => ("input.json", agent.input),
         (None, _) => ("result.json", agent.result),
     };

@@ -2,10 +2,13 @@
 
 mod actions;
 mod approvals;
+mod conversation;
 mod divergence;
-mod json;
+pub(super) mod json;
 mod list;
 mod resume;
+mod rollback;
+mod send;
 mod show;
 mod steps;
 mod stream;
@@ -24,6 +27,9 @@ use crate::urls::segment;
 use crate::{PageContext, PageResult};
 
 const STYLE: &str = "css/agents.css";
+const CONVERSATION_STYLE: &str = "css/conversation.css";
+/// The end of the conversation, where the effect of a message or an answer appears.
+const END_ANCHOR: &str = "#end";
 /// Replaces the `/` of a sub-agent's name in paths, because proxies decode or refuse `%2F`.
 const SEPARATOR: &str = ":";
 /// Replaces the separator inside a key. No name contains it.
@@ -34,6 +40,7 @@ pub(crate) fn routes() -> Router {
         .route("/ui/agents", get(list::list))
         .route("/ui/agents/{id}", get(show::show))
         .route("/ui/agents/{id}/logs", get(show::logs))
+        .route("/ui/agents/{id}/journal", get(steps::journal))
         .route("/ui/agents/{id}/step", get(steps::show))
         .route("/ui/agents/{id}/stream", get(stream::show))
         .route("/ui/agents/{id}/value", get(json::download))
@@ -45,6 +52,8 @@ pub(crate) fn routes() -> Router {
             "/ui/agents/{id}/resume",
             get(resume::show).post(resume::submit),
         )
+        .route("/ui/agents/{id}/messages", post(send::submit))
+        .route("/ui/agents/{id}/rollback", post(rollback::submit))
         .route("/ui/agents/{id}/pause", post(actions::pause))
         .route("/ui/agents/{id}/cancel", post(actions::cancel))
         .route("/ui/agents/{id}/remove", post(actions::remove))
@@ -79,4 +88,5 @@ fn subpage(cx: &PageContext, agent: &AgentView, title: &str) -> Layout {
     Layout::new(title)
         .crumb(&agent.name, agent_url(cx, agent, "", &[]))
         .asset(STYLE)
+        .asset(CONVERSATION_STYLE)
 }

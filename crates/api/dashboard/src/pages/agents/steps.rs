@@ -5,7 +5,9 @@ use askama::filters::HtmlSafe;
 use prism_api::agent::{AgentView, StepState, StepView};
 use prism_api::{ApiRequest, Page, routes};
 use prism_types::TimeMs;
+use prism_types::agent::{StepLabel, StepRole};
 
+use super::conversation::fetch_finished_turn;
 use super::json::{JsonBlock, shorten};
 use super::{agent_url, fetch_agent, subpage};
 use crate::api::PageRequest;
@@ -31,6 +33,7 @@ struct StepPage {
     preview: Option<String>,
     error: Option<String>,
     result: Option<JsonBlock>,
+    is_result_dropped: bool,
 }
 
 impl Timeline {
@@ -63,13 +66,10 @@ impl Timeline {
             .total(agent.steps)
             .next(page.next);
         for step in &page.items {
-            let kind = if step.kind == "local" {
-                ""
-            } else {
-                step.kind.as_str()
-            };
+            let label = label(step);
+            let url = agent_url(cx, agent, "/step", &[("step", step.name.as_str())]);
             let row = vec![
-                link(cx, agent, &step.name).note(kind),
+                Cell::link(&label.name, url).note(kind_note(step, &label)),
                 Cell::badge(badge(step)),
                 Cell::interval(tone(step), step.started.0 - first..end(step) - first, span),
                 Cell::optional(elapsed(cx, agent, step).map(format::duration)),
@@ -88,26 +88,49 @@ impl Timeline {
     }
 }
 
-fn list_steps(agent: &AgentView) -> ApiRequest<(), Page<StepView>> {
+/// The page of an actor's journal, which also has the steps outside its turns.
+pub(super) async fn journal(cx: PageContext) -> PageResult {
+    let agent = fetch_agent(&cx).await?;
+    let timeline = Timeline::fetch(&cx, &agent).await?;
+    subpage(&cx, &agent, "Journal")
+        .subtitle("The steps that a restart replays. Finished turns are not among them.")
+        .live("agents")
+        .render(&cx, &timeline)
+}
+
+pub(super) fn label(step: &StepView) -> StepLabel {
+    StepLabel::of(&step.name, &step.kind, step.preview.as_deref())
+}
+
+/// Describes the kind of a step, unless its name does.
+pub(super) fn kind_note<'a>(step: &'a StepView, label: &StepLabel) -> &'a str {
+    match label.role {
+        StepRole::Tool => "tool",
+        _ if step.kind == "local" || step.kind == label.name => "",
+        _ => &step.kind,
+    }
+}
+
+pub(super) fn list_steps(agent: &AgentView) -> ApiRequest<(), Page<StepView>> {
     routes::AgentSteps
         .at(agent.id.to_string())
         .query("namespace", &agent.namespace)
 }
 
 /// The step's duration so far in milliseconds, unless a crash left it unknown.
-fn elapsed(cx: &PageContext, agent: &AgentView, step: &StepView) -> Option<u64> {
+pub(super) fn elapsed(cx: &PageContext, agent: &AgentView, step: &StepView) -> Option<u64> {
     let end = step.finished.or(agent.finished).unwrap_or(cx.now());
     (step.state != StepState::Unknown).then_some(end.0.saturating_sub(step.started.0))
 }
 
-fn tone(step: &StepView) -> Tone {
+pub(super) fn tone(step: &StepView) -> Tone {
     match step.state {
         StepState::Unknown => Tone::Warning,
         state => Tone::of_state(state.as_str()),
     }
 }
 
-fn badge(step: &StepView) -> Badge {
+pub(super) fn badge(step: &StepView) -> Badge {
     Badge::new(format::state(step.state.as_str()), tone(step))
 }
 
@@ -115,7 +138,7 @@ pub(super) fn link(cx: &PageContext, agent: &AgentView, name: &str) -> Cell {
     Cell::link(name, agent_url(cx, agent, "/step", &[("step", name)]))
 }
 
-fn job_link(cx: &PageContext, step: &StepView) -> Option<Cell> {
+pub(super) fn job_link(cx: &PageContext, step: &StepView) -> Option<Cell> {
     let section = if step.kind == "sweep" {
         "sweeps"
     } else {
@@ -139,11 +162,16 @@ fn outcome(cx: &PageContext, agent: &AgentView, step: &StepView) -> Cell {
     }
 }
 
-/// Fetches the step that the page's `step` parameter names.
+/// Fetches the step that the page's `step` parameter names, from its `turn` or from the journal.
 pub(super) async fn fetch_step(cx: &PageContext, agent: &AgentView) -> PageResult<StepView> {
     let name = cx
         .query("step")
         .ok_or_else(|| PageError::invalid("the address must name a step"))?;
+    let turn = fetch_finished_turn(cx, agent).await?;
+    let mut archived = turn.into_iter().flat_map(|turn| turn.steps);
+    if let Some(step) = archived.find(|step| step.name == name) {
+        return Ok(step);
+    }
     let mut page: Page<StepView> = list_steps(agent).query("step", name).call(cx).await?;
     page.items.pop().ok_or_else(|| {
         PageError::not_found(format!(
@@ -158,6 +186,7 @@ pub(super) async fn show(cx: PageContext) -> PageResult {
     let step = fetch_step(&cx, &agent).await?;
     let duration = elapsed(&cx, &agent, &step).map(format::duration);
     let mut facts = Facts::new()
+        .cell("Full name", Cell::code(&step.name))
         .text("Kind", &step.kind)
         .text("Attempts", step.attempt)
         .cell("Started", Cell::time(&cx, step.started))
@@ -171,9 +200,12 @@ pub(super) async fn show(cx: PageContext) -> PageResult {
         let url = agent_url(&cx, &agent, "/stream", &[("step", step.name.as_str())]);
         facts = facts.cell("Streamed text", Cell::link("Show", url));
     }
-    let download_url = agent_url(&cx, &agent, "/value", &[("step", step.name.as_str())]);
+    let turn = cx.query("turn").unwrap_or_default();
+    let query = [("turn", turn), ("step", step.name.as_str())];
+    let download_url = agent_url(&cx, &agent, "/value", &query);
     let page = StepPage {
         facts,
+        is_result_dropped: step.state == StepState::Completed && step.result.is_none(),
         preview: step.preview.clone(),
         error: step
             .error
@@ -190,7 +222,7 @@ pub(super) async fn show(cx: PageContext) -> PageResult {
     } else {
         "agents"
     };
-    subpage(&cx, &agent, &step.name)
+    subpage(&cx, &agent, &label(&step).name)
         .badge(badge(&step))
         .live(topics)
         .render(&cx, &page)

@@ -1,13 +1,16 @@
-//! Tests of the timeline, approvals, JSON values and the resume form.
+//! Tests of the timeline, approvals, JSON values, forms and buttons.
 
-use prism_api::agent::{AgentView, ApprovalView, Json, StepState, StepView};
+use prism_api::agent::{
+    AgentState, AgentTypeState, AgentTypeView, AgentView, ApprovalView, Json, StepState, StepView,
+};
 use prism_api::{Described, Page, Role};
 use prism_types::TimeMs;
 
 use super::approvals::Approvals;
 use super::json::{JsonBlock, indent};
-use super::resume;
+use super::send::{self, SendForm};
 use super::steps::Timeline;
+use super::{resume, rollback};
 use crate::{FormData, PageContext};
 
 fn page<T>(items: Vec<T>) -> Page<T> {
@@ -108,4 +111,88 @@ fn an_interrupted_stream_is_marked_and_escaped() {
         html.contains("was interrupted") && html.contains("half") && !html.contains("<b>"),
         "{html}"
     );
+}
+
+#[test]
+fn the_journal_shows_readable_names_and_links_to_exact_ones() {
+    let step = StepView {
+        name: "calls/order:3fa85f64c1d2@4".to_owned(),
+        kind: "local".to_owned(),
+        ..StepView::sample()
+    };
+    let cx = PageContext::for_test("/ui/agents/a");
+    let html = Timeline::new(&cx, &AgentView::sample(), page(vec![step])).to_string();
+    assert!(
+        html.contains("step=calls%2Forder%3A3fa85f64c1d2%404\">order</a>"),
+        "{html}"
+    );
+}
+
+#[test]
+fn a_message_is_text_unless_it_is_sent_as_json() {
+    let message = |form: &str| send::message(&FormData::decode(form.as_bytes()).unwrap());
+    for (form, body) in [
+        ("message=42", r#""42""#),
+        ("message=a%0D%0Ab&subject=", r#""a\nb""#),
+        (
+            "message=123456789012345678901&format=json",
+            "123456789012345678901",
+        ),
+    ] {
+        let message = message(form).unwrap();
+        assert_eq!((message.body.as_str(), message.subject), (body, None));
+    }
+    assert!(message("message=tea&format=json").is_err() && message("message=+").is_err());
+}
+
+#[test]
+fn a_message_form_is_offered_only_if_the_agent_would_take_the_message() {
+    for (role, state, is_offered) in [
+        (Role::Submitter, AgentState::Waiting, true),
+        (Role::Submitter, AgentState::Failed, true),
+        (Role::Submitter, AgentState::Completed, false),
+        (Role::Viewer, AgentState::Waiting, false),
+    ] {
+        let cx = PageContext::for_test("/ui/agents/a").with_role(role);
+        let agent = AgentView {
+            state,
+            ..AgentView::sample()
+        };
+        assert_eq!(
+            SendForm::offer(&cx, &agent).is_some(),
+            is_offered,
+            "{role} {state}"
+        );
+    }
+}
+
+#[test]
+fn a_rollback_needs_an_earlier_version_and_the_owner_or_an_operator() {
+    for (role, is_owner, rollback_version, is_offered) in [
+        (Role::Submitter, true, Some(2), true),
+        (Role::Submitter, false, Some(2), false),
+        (Role::Operator, false, Some(2), true),
+        (Role::Operator, true, None, false),
+        (Role::Viewer, true, Some(2), false),
+    ] {
+        let cx = PageContext::for_test("/ui/agents/a").with_role(role);
+        let owner = if is_owner {
+            cx.caller().name.as_str()
+        } else {
+            "another"
+        };
+        let of = AgentTypeView {
+            state: AgentTypeState::Active,
+            owner: Some(owner.to_owned()),
+            rollback_version,
+            ..AgentTypeView::sample()
+        };
+        let button = rollback::button(&cx, &AgentView::sample(), &of);
+        let html = button.map(|it| it.to_string()).unwrap_or_default();
+        assert_eq!(
+            html.contains(r#"name="version" value="2""#),
+            is_offered,
+            "{role} {is_owner}"
+        );
+    }
 }

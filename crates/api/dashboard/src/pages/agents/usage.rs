@@ -52,13 +52,13 @@ fn meters(agent: &AgentView) -> [Meter; 4] {
             format: format::duration,
         },
         Meter {
-            label: "Tokens",
+            label: "Reported tokens",
             used: usage.tokens,
             limit: budget.tokens,
             format: format::count,
         },
         Meter {
-            label: "Cost",
+            label: "Reported cost",
             used: millionths(usage.cost),
             limit: budget.cost.map(millionths),
             format: |cost| (cost as f64 / COST_SCALE).to_string(),
@@ -71,7 +71,12 @@ pub(super) fn is_over_budget(agent: &AgentView) -> bool {
 }
 
 pub(super) fn facts(agent: &AgentView) -> Facts {
-    meters(agent).iter().fold(Facts::new(), |facts, meter| {
+    let [cpu, wall, tokens, cost] = meters(agent);
+    // A program that reports nothing has not used nothing.
+    let reported = [tokens, cost].into_iter();
+    let reported = reported.filter(|meter| meter.used > 0 || meter.limit.is_some());
+    let shown = [cpu, wall].into_iter().chain(reported);
+    shown.fold(Facts::new(), |facts, meter| {
         facts.cell(meter.label, meter.cell())
     })
 }

@@ -7,6 +7,7 @@ use prism_api::{JobKind, JobView, Op, routes};
 use super::progress::ProgressSection;
 use super::{files, job_url, progress_cell, run_time, shorten, state_badge, task, task_table};
 use crate::api::PageRequest;
+use crate::pages::model_calls::ModelSection;
 use crate::ui::{Action, Cell, Explain, Facts, Layout, Table};
 use crate::{PageContext, PageError, PageResult, format};
 
@@ -17,6 +18,7 @@ const SPEC_SHOWN: usize = 8 << 10;
 struct JobPage {
     explain: Explain,
     facts: Facts,
+    models: ModelSection,
     progress: String,
     log: String,
     is_active: bool,
@@ -94,6 +96,7 @@ async fn with_tasks(cx: &PageContext, job: &JobView) -> PageResult {
     let page = JobPage {
         explain,
         facts: facts(cx, job),
+        models: ModelSection::fetch(cx, &id).await,
         progress,
         log,
         is_active: !job.status.is_final(),

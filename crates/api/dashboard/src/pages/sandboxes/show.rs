@@ -5,6 +5,7 @@ use prism_api::{Op, SandboxView, routes};
 use prism_types::InstanceState;
 
 use super::{layout, sandbox_url, title};
+use crate::pages::model_calls::ModelSection;
 use crate::pages::workloads::cells;
 use crate::ui::{Action, Badge, Cell, Explain, Facts};
 use crate::{PageContext, PageResult};
@@ -14,12 +15,15 @@ use crate::{PageContext, PageResult};
 struct SandboxPage {
     explain: Explain,
     facts: Facts,
+    models: ModelSection,
 }
 
 pub(super) async fn show(cx: PageContext) -> PageResult {
     let sandbox = routes::SandboxGet.at(cx.param("id")).call(&cx).await?;
+    let id = sandbox.id.to_string();
     let page = SandboxPage {
-        explain: Explain::fetch(&cx, &sandbox.id.to_string()).await?,
+        explain: Explain::fetch(&cx, &id).await?,
+        models: ModelSection::fetch(&cx, &id).await,
         facts: facts(&cx, &sandbox),
     };
     let (name, is_kept) = (title(&sandbox), sandbox.kept == Some(true));

@@ -7,6 +7,7 @@ use prism_types::JobState;
 
 use super::{beams, best_value, progress};
 use crate::api::PageRequest;
+use crate::pages::model_calls::ModelSection;
 use crate::ui::{Action, Badge, Cell, Explain, Facts, Layout, Table, Tabs};
 use crate::{PageContext, PageResult};
 
@@ -22,6 +23,7 @@ struct SweepPage {
     charts: String,
     notes: String,
     csv_url: String,
+    models: ModelSection,
     beams: Table,
 }
 
@@ -51,6 +53,7 @@ pub(super) async fn page(cx: PageContext) -> PageResult {
         JobState::Completed => Explain::default(),
         _ => Explain::fetch(&cx, &id).await?,
     };
+    let models = ModelSection::fetch(&cx, &id).await;
     let beam_url = cx.url(&format!("/ui/jobs/{id}/tasks/{{beam}}"));
     let charts = SweepCharts {
         analysis: &analysis,
@@ -69,6 +72,7 @@ pub(super) async fn page(cx: PageContext) -> PageResult {
         charts: charts.html(),
         notes: charts.notes().join(" "),
         csv_url: cx.url(&format!("/ui/sweeps/{id}/results.csv")),
+        models,
         beams: beams::table(&cx, &sweep, rows, charts.has_curves()),
     };
     layout(&cx, &sweep).render(&cx, &page)

@@ -5,6 +5,7 @@ use prism_api::{Op, WorkloadState, WorkloadView, routes};
 
 use super::{cells, history, instance_url, instances, metrics, network, workload_url};
 use crate::api::PageRequest;
+use crate::pages::model_calls::ModelSection;
 use crate::ui::{Action, Cell, Explain, Facts, Layout, Table, Tabs};
 use crate::{PageContext, PageResult};
 
@@ -18,6 +19,7 @@ struct WorkloadPage {
     facts: Facts,
     scale: Action,
     instances: Table,
+    models: ModelSection,
     endpoints: Option<Table>,
     history: Table,
     windows: Tabs,
@@ -37,6 +39,7 @@ pub(super) async fn show(cx: PageContext) -> PageResult {
         .forward(&cx, &["window"])
         .call(&cx)
         .await?;
+    let models = ModelSection::fetch(&cx, &id).await;
     let failure = workload.rollout.failure.as_ref();
     let page = WorkloadPage {
         explain: Explain::new(&explanation),
@@ -59,6 +62,7 @@ pub(super) async fn show(cx: PageContext) -> PageResult {
         windows: metrics::windows(&cx),
         usage: metrics::summary(&measured),
         charts: metrics::charts(&measured, cx.time_zone()),
+        models,
         endpoints: network::table(&cx, &[&workload]),
         history: history::table(&cx, &workload, &revisions.items),
     };

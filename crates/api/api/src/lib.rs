@@ -30,6 +30,7 @@ mod join;
 mod lenient;
 mod login;
 mod logs;
+mod model;
 mod namespace;
 mod node_work;
 mod openapi;
@@ -97,6 +98,10 @@ pub use join::{
 };
 pub use login::{CallerView, LOGIN_PATH, LoginLink, SandboxKey, SessionCreated};
 pub use logs::{LogEvent, LogLine, log_time};
+pub use model::{
+    ModelBudgetUpdate, ModelBudgetView, ModelCallPage, ModelCallView, ModelPriceBody,
+    ModelPriceView,
+};
 pub use namespace::{
     GrantChange, NamespaceView, Quota, QuotaView, RetentionChange, RetentionView, UsageView,
 };

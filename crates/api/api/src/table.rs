@@ -21,6 +21,7 @@ mod impact;
 mod jobs;
 mod logins;
 mod logs;
+mod models;
 mod nodes;
 mod overview;
 mod pools;
@@ -71,6 +72,7 @@ parts! {
     running_work,
     access,
     usage,
+    models,
     logins,
     users,
     logs,

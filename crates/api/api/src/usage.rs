@@ -24,12 +24,31 @@ wire! {
         pub memory_gib_hours: f64,
         /// Allocated GPUs multiplied by time.
         pub gpu_hours: f64,
+        /// Metered calls that were sent to a model server.
+        #[serde(default)]
+        pub model_calls: u64,
+        /// Their input tokens.
+        #[serde(default)]
+        pub input_tokens: u64,
+        /// Their output tokens.
+        #[serde(default)]
+        pub output_tokens: u64,
+        /// The cost of those that have a price, in US dollars.
+        #[serde(default)]
+        pub cost_usd: f64,
+        /// The calls whose model has no price.
+        #[serde(default)]
+        pub unpriced_calls: u64,
+        /// The calls whose tokens are unknown.
+        #[serde(default)]
+        pub unmetered_calls: u64,
     }
 
     /// Request to change an allowance. Omitted limits are unchanged, and `none` removes one.
     #[request]
+    #[derive(Default)]
     pub struct AllowanceUpdate {
-        /// `namespace:NAME`, `user:NAME` or `token:NAME`.
+        /// `namespace:NAME`, `user:NAME`, `token:NAME`, or `type:NAMESPACE/NAME` for an agent type, which takes only model limits.
         pub holder: String,
         /// GPUs allocated at once.
         #[serde(default, deserialize_with = "crate::lenient::maybe")]
@@ -43,9 +62,19 @@ wire! {
         /// GPU hours per month.
         #[serde(default, deserialize_with = "crate::lenient::maybe")]
         pub gpu_hours: Option<String>,
+        /// US dollars of model calls per month.
+        #[serde(default, deserialize_with = "crate::lenient::maybe")]
+        pub model_usd: Option<String>,
+        /// Input and output tokens of model calls per month.
+        #[serde(default, deserialize_with = "crate::lenient::maybe")]
+        pub model_tokens: Option<String>,
+        /// Model calls per minute.
+        #[serde(default, deserialize_with = "crate::lenient::maybe")]
+        pub model_rate: Option<String>,
     }
 
     /// An amount and its limit.
+    #[derive(Default)]
     pub struct LimitedAmount {
         /// The amount used.
         pub used: f64,
@@ -53,9 +82,9 @@ wire! {
         pub limit: Option<f64>,
     }
 
-    /// The GPU quota and monthly allowance of a namespace, user or token.
+    /// The GPU quota and monthly allowance of a namespace, user, token or agent type.
     pub struct AllowanceView {
-        /// `namespace:NAME`, `user:NAME` or `token:NAME`.
+        /// `namespace:NAME`, `user:NAME`, `token:NAME` or `type:NAMESPACE/NAME`.
         pub holder: String,
         /// GPUs allocated now.
         pub gpu: LimitedAmount,
@@ -69,6 +98,17 @@ wire! {
         pub exhausted: bool,
         /// The start of the next month in UTC.
         pub renews: TimeMs,
+        /// US dollars of model calls this month, without the calls whose cost is unknown.
+        #[serde(default)]
+        pub model_usd: LimitedAmount,
+        /// Input and output tokens of model calls this month.
+        #[serde(default)]
+        pub model_tokens: LimitedAmount,
+        /// The limit on model calls per minute.
+        pub model_rate: Option<u32>,
+        /// The model calls this month whose cost is unknown, because they are unpriced or unmetered.
+        #[serde(default)]
+        pub unknown_cost_calls: u64,
     }
 }
 

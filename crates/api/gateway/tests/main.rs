@@ -11,6 +11,7 @@ mod hostile;
 mod jobs;
 mod local_runs;
 mod matrix;
+mod models;
 mod orphans;
 mod outcome;
 mod overview;

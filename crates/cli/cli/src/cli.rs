@@ -96,6 +96,8 @@ pub enum Command {
     Work(WorkCommand),
     /// Connect to running work with OpenSSH, without sshd in its image
     Ssh(Box<verb::ssh::SshArgs>),
+    /// List model calls with their tokens, cost and latency
+    Calls(Box<verb::model::calls::CallsArgs>),
     /// Build an image from a Dockerfile on the cluster
     Build(Box<verb::build::BuildArgs>),
     /// Create an example project, or list the examples
@@ -187,11 +189,14 @@ pub enum Command {
     /// Manage namespaces, their quotas and retention
     #[command(subcommand)]
     Namespace(verb::namespace::NamespaceCommand),
-    /// Show CPU, memory and GPU time by namespace, user, node or kind
+    /// Show CPU, memory and GPU time and model calls by namespace, user, node or kind
     Usage(verb::usage::UsageArgs),
     /// Manage GPU quotas and monthly allowances
     #[command(subcommand)]
-    Allowance(verb::usage::AllowanceCommand),
+    Allowance(verb::allowance::AllowanceCommand),
+    /// Manage the budgets of model calls and the prices of models
+    #[command(subcommand)]
+    Model(verb::model::ModelCommand),
     /// Back up the cluster's state to a file, or verify a backup
     Backup(verb::backup::BackupArgs),
     /// Restore a backup into a new, empty cluster
@@ -249,6 +254,7 @@ impl Command {
             Self::Peer(c) => ("peer", true, c.about()),
             Self::Usage(_) => ("usage", false, (None, false)),
             Self::Allowance(c) => ("allowance", true, c.about()),
+            Self::Model(c) => ("model", false, (None, c.changes())),
             Self::Namespace(c) => ("namespace", true, c.about()),
             Self::User(_) | Self::Oidc(_) | Self::Login(_) | Self::Logout | Self::Whoami => {
                 ("token", false, (None, false))
@@ -259,7 +265,7 @@ impl Command {
             Self::Server(c) => ("join token", false, (None, c.changes())),
             Self::Ca(c) => ("node", true, (None, c.changes())),
             Self::Explain(_) => ("job", true, (None, false)),
-            Self::Apply(_) | Self::Ls(_) | Self::Work(_) | Self::Ssh(_) => {
+            Self::Apply(_) | Self::Ls(_) | Self::Work(_) | Self::Ssh(_) | Self::Calls(_) => {
                 ("work", false, (None, false))
             }
             Self::Info(_) | Self::Mcp | Self::Top(_) | Self::Events(_) => {
@@ -534,6 +540,12 @@ mod tests {
         "namespace ls",
         "usage --by user,kind --from 2026-10",
         "allowance set token:ci --gpu 1 --cpu-hours none",
+        "allowance set type:chat --model-usd 50 --model-rate none",
+        "calls chat/alice --turn 2 --model m --since 1h --watch -o csv",
+        "calls --id 01k8z3v6m0000000000000000a-3",
+        "model budget a --max-model-usd 5 --max-model-tokens none --accept-unmetered",
+        "model price set a/b:* --input-usd 1 --output-usd 2 -o json",
+        "agent resume a --max-model-usd 5",
         "allowance ls",
         "allowance rm token:ci",
         "namespace rm team",

@@ -17,7 +17,7 @@ fn groups() -> [(&'static str, Vec<&'static str>); 8] {
         ("App commands", words("env app")),
         (
             "Common commands for all work",
-            words("ls logs wait exec cp forward ssh explain"),
+            words("ls logs wait exec cp forward ssh explain calls"),
         ),
         (
             "Work commands by kind",
@@ -33,7 +33,7 @@ fn groups() -> [(&'static str, Vec<&'static str>); 8] {
         ),
         (
             "Access commands",
-            words("login logout whoami token user oidc namespace usage allowance ca"),
+            words("login logout whoami token user oidc namespace usage allowance model ca"),
         ),
         ("Client commands", words("context doctor completion mcp")),
     ]

@@ -26,6 +26,7 @@ mod local;
 mod log_lines;
 mod manual;
 mod missing_files;
+mod model_args;
 mod offload_args;
 mod output;
 mod platform;
@@ -197,9 +198,16 @@ fn applies_to_local_runs(globals: &Globals, out: &CliOutput) -> Result<bool, Fai
 }
 
 /// Runs a command against the stored local runs.
-fn without_server(command: Command, out: &CliOutput) -> CliResult {
+fn without_server(mut command: Command, out: &CliOutput) -> CliResult {
     if backend::is_remote_only() {
         return Err(settings::no_server(None));
+    }
+    if let Command::Calls(args) = &mut command
+        && args.work.is_none()
+        && let Some((id, name)) = verb::run::latest_job()
+    {
+        out.note(&format!("using the latest local run, {name}"));
+        args.work = Some(id);
     }
     let as_job = match &command {
         Command::Ls(args) if verb::run::has_any() => {
@@ -279,7 +287,8 @@ fn required_access(command: &Command) -> RunAccess {
         Command::Job(JobCommand::Cancel(_)) => RunAccess::Cancel,
         Command::Job(JobCommand::Rm(_)) | Command::Sweep(SweepCommand::Rm(_)) => RunAccess::Peek,
         Command::Job(command) if command.needs_no_run() => RunAccess::Peek,
-        Command::Explain(_) => RunAccess::Peek,
+        Command::Explain(_) | Command::Calls(_) => RunAccess::Peek,
+        Command::Model(command) if !command.changes() => RunAccess::Peek,
         _ if command.about().mutates => RunAccess::Change,
         _ => RunAccess::Read,
     }
@@ -290,6 +299,8 @@ fn job_of(command: &Command) -> Option<String> {
     match command {
         Command::Job(_) | Command::Sweep(_) => command.about().subject,
         Command::Explain(args) => Some(args.job().to_owned()),
+        Command::Calls(args) => args.job().map(str::to_owned),
+        Command::Model(command) => command.job().map(str::to_owned),
         // `NAME.3` is a task of the job NAME.
         Command::Work(command) => command.job()?.split('.').next().map(str::to_owned),
         _ => None,
@@ -352,6 +363,7 @@ fn listed_local_noun(command: &Command) -> Option<&'static str> {
     match command {
         Command::Ls(_) | Command::Job(JobCommand::Ls { .. }) => Some("job"),
         Command::Sweep(SweepCommand::Ls { .. }) => Some("sweep"),
+        Command::Calls(args) if args.work.is_none() => Some("job"),
         _ => None,
     }
 }
@@ -481,7 +493,9 @@ async fn run_subcommand(command: Command, server: &Server, out: &CliOutput) -> C
         Command::Backup(args) => verb::backup::backup(&args, server, out).await,
         Command::Restore(args) => verb::backup::restore(&args, server, out).await,
         Command::Usage(args) => verb::usage::run(args, server, out).await,
-        Command::Allowance(command) => verb::usage::allowance(command, server, out).await,
+        Command::Allowance(command) => verb::allowance::run(command, server, out).await,
+        Command::Calls(args) => Box::pin(args.run(server, out)).await,
+        Command::Model(command) => Box::pin(command.run(server, out)).await,
         Command::Namespace(command) => verb::namespace::run(command, server, out).await,
         Command::Mcp => verb::mcp::run(server).await,
         Command::Open(args) => verb::open::run(&args, server, out).await,

@@ -70,6 +70,8 @@ for path in sorted(paths, key=lambda path: "drain" in path):
             name = "clock" if is_workload else body["example"]["job"] if "/schedules/" in path else "it"
             if enters:
                 url = entered_url(path)
+            elif operation["operationId"] == "ModelBudgetSet":
+                url = api + "/model-budgets/" + session.get(api + "/sandboxes/box").json()["id"]
             elif operation["tags"] == ["agents"]:
                 url = agent_url(path, operation["operationId"])
             else:

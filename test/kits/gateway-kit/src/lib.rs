@@ -7,6 +7,7 @@ pub mod backups;
 pub mod data;
 mod facets;
 pub mod http;
+pub mod model_calls;
 pub mod node;
 mod services;
 

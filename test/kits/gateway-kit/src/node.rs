@@ -185,6 +185,8 @@ pub struct FakeNode {
     pub(super) snapshots: Mutex<Vec<SnapshotInfo>>,
     /// The node's blobs, images and volumes.
     pub data: super::data::FakeData,
+    /// The records of model calls.
+    pub model_calls: super::model_calls::FakeModelCalls,
     /// The signals that execs have received.
     pub signals: Mutex<Vec<i32>>,
 }
@@ -334,6 +336,7 @@ impl NodeRpc for FakeNode {
             PollDataTask { .. } => ready_future(Ok(Box::new(super::data::finished_task()))),
             IsStopped { .. } => ready_future(Ok(true)),
             SurveyOwnFiles { .. } => ready_future(Ok(None)),
+            ListModelCalls { query } => ready_future(self.model_calls.list(&query)),
             Data { call } => self.data.answer(call),
             Instance { call, .. } => ready_future(self.serve_instance(call)),
             ApplyBuildStep { .. } => ready_future(Ok(Some(prism_types::image_build::StepOutcome::NeedsRun(String::new(), Default::default())))),

@@ -49,6 +49,8 @@ wire! {
         pub labels: Labels,
         /// Creation time.
         pub created: TimeMs,
+        /// Version that a rollback uses by default; `null` if none is safe.
+        pub rollback_version: Option<u32>,
     }
 
     /// One version of an agent type.

@@ -191,6 +191,14 @@ fn backup_example(op: Op) -> Value {
         Op::VolumeBackupSchedule | Op::StackBackupSchedule | Op::ClusterBackupSchedule => {
             json!({"every": "6h", "keep": 10})
         }
+        _ => model_example(op),
+    }
+}
+
+fn model_example(op: Op) -> Value {
+    match op {
+        Op::ModelBudgetSet => json!({"usd": "20"}),
+        Op::ModelPriceSet => json!({"model": "llama-*", "input": 0.05, "output": 0.2}),
         _ => login_example(op),
     }
 }

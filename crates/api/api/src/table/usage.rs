@@ -7,7 +7,7 @@ use crate::row::{CURSOR, LIMIT, NAMESPACE, get, param, post};
 use crate::{AllowanceUpdate, AllowanceView, Page, Role, USAGE_GROUPS, UsageRow};
 
 declare_routes! {
-    /// List CPU, memory and GPU time, for the current month by default
+    /// List CPU, memory and GPU time and model calls, for the current month by default
     UsageList() -> Page<UsageRow> = get("/api/v1/usage", Noun::Namespaces)
         .query(&[
             LIMIT,
@@ -24,7 +24,7 @@ declare_routes! {
     AllowanceList() -> Page<AllowanceView> = get("/api/v1/allowances", Noun::Namespaces)
         .query(&[LIMIT, CURSOR]);
 
-    /// Change the GPU quota or monthly allowance of a namespace, user or token
+    /// Change the GPU quota or monthly allowance of a namespace, user, token or agent type
     AllowanceSet(AllowanceUpdate) = post("/api/v1/allowances", Noun::Namespaces)
         .verb(Verb::Change)
         .role(Role::Admin)

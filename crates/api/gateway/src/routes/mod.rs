@@ -10,6 +10,7 @@ pub(crate) mod images;
 pub(crate) mod in_use;
 pub(crate) mod jobs;
 pub(crate) mod logs;
+pub(crate) mod models;
 pub(crate) mod nodes;
 pub(crate) mod sandboxes;
 pub(crate) mod secrets;
@@ -41,6 +42,7 @@ pub(crate) fn services() -> Vec<Arc<dyn LeaderService>> {
         Arc::new(images::handlers::ImageRoutes),
         Arc::new(jobs::handlers::JobRoutes::default()),
         Arc::new(StatelessRoutes(logs::handlers::HANDLERS)),
+        Arc::new(StatelessRoutes(models::handlers::HANDLERS)),
         Arc::new(StatelessRoutes(nodes::handlers::HANDLERS)),
         Arc::new(StatelessRoutes(sandboxes::handlers::HANDLERS)),
         Arc::new(StatelessRoutes(secrets::handlers::HANDLERS)),

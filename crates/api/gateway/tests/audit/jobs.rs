@@ -1,9 +1,9 @@
-//! Audit scenarios for jobs, sweeps and schedules.
+//! Audit scenarios for jobs, sweeps, schedules and model limits.
 
 use prism_api::Op;
 use prism_gateway_kit::config;
 
-use super::auditor::Auditor;
+use super::auditor::{Auditor, id_of};
 
 pub async fn jobs_and_sweeps() -> Vec<Op> {
     let a = Auditor::without_node(config()).await;
@@ -26,6 +26,17 @@ pub async fn jobs_and_sweeps() -> Vec<Op> {
     a.check(Op::SweepExtend, "s", &sweep.replace("[1]", "[1, 2]"))
         .await;
     a.check(Op::SweepFinish, "s", "").await;
+    a.finish().await
+}
+
+pub async fn model_limits() -> Vec<Op> {
+    let a = Auditor::without_node(config()).await;
+    let job = r#"{"job": "j", "command": ["x"]}"#;
+    let id = id_of(a.check(Op::JobSubmit, "", job).await);
+    a.check(Op::ModelBudgetSet, &id, r#"{"usd": 1}"#).await;
+    let price = r#"{"model": "m", "input": 1, "output": 2}"#;
+    a.check(Op::ModelPriceSet, "", price).await;
+    a.check(Op::ModelPriceRemove, "?model=m", "").await;
     a.finish().await
 }
 

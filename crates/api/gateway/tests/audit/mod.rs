@@ -38,6 +38,7 @@ async fn every_writing_route_is_audited_as_designed() {
         instances::task_io().boxed_local(),
         instances::workloads().boxed_local(),
         jobs::jobs_and_sweeps().boxed_local(),
+        jobs::model_limits().boxed_local(),
         jobs::schedules().boxed_local(),
         users::logins().boxed_local(),
         volume_data::operations().boxed_local(),

@@ -18,7 +18,7 @@ const TIERS: [&[&str]; 4] = [
         "volumes",
     ],
     &["jobs"],
-    &["agents", "logs", "sandboxes", "workloads"],
+    &["agents", "logs", "models", "sandboxes", "workloads"],
     &["access", "cluster", "nodes"],
 ];
 

@@ -21,6 +21,8 @@ pub enum Column {
     ExtraRight,
     /// Never truncated, but dropped if no row has a value.
     IfUsed,
+    /// As [`Column::IfUsed`], aligned to the right.
+    IfUsedRight,
 }
 
 /// Gap between columns.
@@ -169,7 +171,7 @@ impl Table {
                 };
                 let pad = w - text::width(&cell);
                 let (before, after) = match column {
-                    Column::Right | Column::ExtraRight => (pad, 0),
+                    Column::Right | Column::ExtraRight | Column::IfUsedRight => (pad, 0),
                     Column::Whole
                     | Column::Cut
                     | Column::Words
@@ -215,7 +217,9 @@ impl Table {
         }
         for (i, column) in self.columns.iter().enumerate() {
             let mut rows = self.rows.iter().skip(usize::from(self.headers));
-            if *column == Column::IfUsed && rows.all(|row| row[i] == "-") {
+            if matches!(column, Column::IfUsed | Column::IfUsedRight)
+                && rows.all(|row| row[i] == "-")
+            {
                 widths[i] = 0;
             }
         }
@@ -227,7 +231,7 @@ impl Table {
         let mut extras = Vec::new();
         for (i, column) in self.columns.iter().enumerate() {
             let floor = match column {
-                Column::Whole | Column::Right | Column::IfUsed => continue,
+                Column::Whole | Column::Right | Column::IfUsed | Column::IfUsedRight => continue,
                 Column::Cut => CUT_WIDTH_PREFERRED,
                 Column::Words => WORDS_WIDTH_PREFERRED,
                 Column::Extra | Column::ExtraRight => {

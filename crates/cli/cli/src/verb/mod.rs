@@ -1,6 +1,7 @@
 //! The subcommands. Each module holds the arguments, requests and output of one.
 
 pub mod agent;
+pub mod allowance;
 pub mod app;
 pub mod backup;
 pub mod build;
@@ -21,6 +22,7 @@ pub mod key;
 pub mod login;
 pub mod mcp;
 pub mod merged_log;
+pub mod model;
 pub mod namespace;
 pub mod node;
 pub mod oidc;

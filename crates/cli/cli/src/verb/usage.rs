@@ -1,13 +1,14 @@
-//! `usage` and `allowance`: report and limit CPU, memory and GPU time.
+//! `usage`: reports CPU, memory and GPU time, and model calls.
 
+use clap::Args;
 use clap::builder::PossibleValuesParser;
-use clap::{Args, Subcommand};
-use prism_api::{AllowanceUpdate, AllowanceView, USAGE_GROUPS, UsageRow, routes};
+use prism_api::{USAGE_GROUPS, UsageRow, routes};
 
 use crate::exit::{CliResult, Exit};
 use crate::listing::{WatchArgs, show};
-use crate::output::{CliOutput, Column, Table};
+use crate::output::{CliOutput, Column, Table, human};
 use crate::server::Server;
+use crate::verb::model::amounts::total_cost;
 
 /// Arguments of `usage`.
 #[derive(Args, Debug)]
@@ -35,51 +36,6 @@ pub struct UsageArgs {
     watch: WatchArgs,
 }
 
-/// Manage GPU quotas and monthly allowances.
-#[derive(Subcommand, Debug)]
-#[command(after_help = "\
-Examples:
-  prismctl allowance set namespace:team --gpu 2 --cpu-hours 500
-  prismctl allowance set token:ci --gpu-hours none
-  prismctl allowance ls")]
-pub enum AllowanceCommand {
-    /// List allowances with this month's usage
-    Ls(WatchArgs),
-    /// Change an allowance; omitted limits are unchanged, and `none` removes one
-    #[command(group = clap::ArgGroup::new("limits").required(true).multiple(true))]
-    Set {
-        /// namespace:NAME, user:NAME or token:NAME
-        holder: String,
-        /// GPUs allocated at once
-        #[arg(long, value_name = "N", group = "limits")]
-        gpu: Option<String>,
-        /// CPU hours per month
-        #[arg(long, value_name = "HOURS", group = "limits")]
-        cpu_hours: Option<String>,
-        /// GiB hours of memory per month
-        #[arg(long, value_name = "HOURS", group = "limits")]
-        memory_gib_hours: Option<String>,
-        /// GPU hours per month
-        #[arg(long, value_name = "HOURS", group = "limits")]
-        gpu_hours: Option<String>,
-    },
-    /// Remove all limits of an allowance
-    Rm {
-        /// namespace:NAME, user:NAME or token:NAME
-        holder: String,
-    },
-}
-
-impl AllowanceCommand {
-    /// The holder named, and whether the subcommand modifies state.
-    pub fn about(&self) -> (Option<String>, bool) {
-        match self {
-            Self::Set { holder, .. } | Self::Rm { holder } => (Some(holder.clone()), true),
-            Self::Ls(_) => (None, false),
-        }
-    }
-}
-
 /// Runs `usage`.
 pub async fn run(args: UsageArgs, server: &Server, out: &CliOutput) -> CliResult {
     let by = args.by;
@@ -102,94 +58,70 @@ pub async fn run(args: UsageArgs, server: &Server, out: &CliOutput) -> CliResult
 }
 
 fn usage_table(by: &[String], rows: &[UsageRow]) -> Table {
-    let amounts =
-        ["cpu hours", "memory gib hours", "gpu hours"].map(|name| (name.to_owned(), Column::Right));
-    let mut table = Table::with_columns(
-        by.iter()
-            .map(|name| (name.clone(), Column::Whole))
-            .chain(amounts),
-    );
+    let hours = ["cpu hours", "memory gib hours", "gpu hours"].map(|name| (name, Column::Right));
+    let models = [
+        "model calls",
+        "input tokens",
+        "output tokens",
+        "cost",
+        "unpriced",
+        "unmetered",
+    ];
+    let columns = by
+        .iter()
+        .map(|name| (name.as_str(), Column::Whole))
+        .chain(hours)
+        .chain(models.map(|name| (name, Column::IfUsedRight)));
+    let mut table = Table::with_columns(columns.map(|(name, layout)| (name.to_owned(), layout)));
     for row in rows {
         let groups = by
             .iter()
             .map(|name| row.group(name).unwrap_or("(other)").to_owned());
-        table.row(groups.chain(
-            [row.cpu_hours, row.memory_gib_hours, row.gpu_hours].map(|hours| format!("{hours:.4}")),
-        ));
+        let hours = [row.cpu_hours, row.memory_gib_hours, row.gpu_hours];
+        let hours = hours.map(|hours| format!("{hours:.4}"));
+        table.row(groups.chain(hours).chain(model_cells(row)));
     }
     table
 }
 
-/// Runs an `allowance` subcommand.
-pub async fn allowance(command: AllowanceCommand, server: &Server, out: &CliOutput) -> CliResult {
-    let none = || Some("none".to_owned());
-    let (done, update) = match command {
-        AllowanceCommand::Ls(watch) => {
-            show(
-                server,
-                out,
-                routes::AllowanceList,
-                1_000_000,
-                watch,
-                allowance_table,
-            )
-            .await?;
-            return Ok(Exit::Ok);
-        }
-        AllowanceCommand::Set {
-            holder,
-            gpu,
-            cpu_hours,
-            memory_gib_hours,
-            gpu_hours,
-        } => (
-            "set",
-            AllowanceUpdate {
-                holder,
-                gpu,
-                cpu_hours,
-                memory_gib_hours,
-                gpu_hours,
-            },
-        ),
-        AllowanceCommand::Rm { holder } => (
-            "removed",
-            AllowanceUpdate {
-                holder,
-                gpu: none(),
-                cpu_hours: none(),
-                memory_gib_hours: none(),
-                gpu_hours: none(),
-            },
-        ),
-    };
-    server.request(routes::AllowanceSet.json(&update)).await?;
-    out.note(&format!("{done} the allowance of {}", update.holder));
-    Ok(Exit::Ok)
-}
-
-fn allowance_table(items: Vec<AllowanceView>) -> Table {
-    let mut table = Table::new(
-        [
-            "holder",
-            "gpus",
-            "cpu hours",
-            "memory gib hours",
-            "gpu hours",
-            "state",
-        ]
-        .map(|name| (name, Column::Whole)),
+fn model_cells(row: &UsageRow) -> Vec<String> {
+    if row.model_calls == 0 {
+        return Vec::new();
+    }
+    let mut cells =
+        Vec::from([row.model_calls, row.input_tokens, row.output_tokens].map(human::count));
+    cells.push(total_cost(
+        row.cost_usd,
+        row.unpriced_calls + row.unmetered_calls,
+    ));
+    cells.extend(
+        [row.unpriced_calls, row.unmetered_calls].map(|calls| match calls {
+            0 => String::new(),
+            _ => human::count(calls),
+        }),
     );
-    for it in items {
-        let state = if it.exhausted { "used up" } else { "available" };
-        let amounts = [it.gpu, it.cpu_hours, it.memory_gib_hours, it.gpu_hours]
-            .map(|amount| amount.to_string());
-        table.row(
-            [it.holder]
-                .into_iter()
-                .chain(amounts)
-                .chain([state.to_owned()]),
-        );
+    cells
+}
+
+#[cfg(test)]
+mod tests {
+    use prism_api::Described;
+
+    use super::*;
+
+    fn header(model_calls: u64) -> String {
+        let row = UsageRow {
+            model_calls,
+            unmetered_calls: 0,
+            ..UsageRow::sample()
+        };
+        let text = usage_table(&["user".to_owned()], &[row]).render(None, |_| None);
+        text.lines().next().unwrap().to_owned()
     }
-    table
+
+    #[test]
+    fn model_columns_appear_only_if_there_are_calls() {
+        assert_eq!(header(0), "USER  CPU HOURS  MEMORY GIB HOURS  GPU HOURS");
+        assert!(header(1).starts_with(&header(0)) && header(1).ends_with("COST  UNPRICED"));
+    }
 }

@@ -144,7 +144,7 @@ impl<'a> WorkName<'a> {
 }
 
 /// The request that finds work of this kind. The one for jobs also finds sweeps.
-fn lookup(kind: WorkType, name: &str) -> Option<ApiRequest> {
+pub(super) fn lookup(kind: WorkType, name: &str) -> Option<ApiRequest> {
     let before = |separator| name.split(separator).next().unwrap_or(name);
     Some(match kind {
         WorkType::Job => routes::JobGet.at(before('.')).untyped(),

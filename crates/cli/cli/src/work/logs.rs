@@ -126,7 +126,7 @@ impl WorkLogsArgs {
     }
 }
 
-async fn latest_job(schedule: &str, server: &Server) -> Result<String, Failure> {
+pub(super) async fn latest_job(schedule: &str, server: &Server) -> Result<String, Failure> {
     let view = server.call(routes::ScheduleGet.at(schedule)).await?;
     let job = view.runs.iter().find_map(|run| run.job);
     job.map(|id| id.to_string()).ok_or_else(|| {

@@ -12,18 +12,20 @@ use prism_state::{
     AllowanceCheck, AllowanceCommand, AllowanceHolder, AllowanceLimits, AllowanceRecord, Command,
     State, UsageAccount, Visibility, usage_hours,
 };
-use prism_types::Reason;
+use prism_types::model::NanoUsd;
+use prism_types::{Name, Reason};
 
 use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
 use crate::handler::{list, response};
+use crate::routes::models::limits;
 
 fn view(state: &State, check: &AllowanceCheck<'_>, record: &AllowanceRecord) -> AllowanceView {
     let [cpu, memory, gpu] = usage_hours(state.allowance_usage(record));
     let amount = |used, limit| LimitedAmount { used, limit };
     let devices = |thousandths: u32| f64::from(thousandths) / 1e3;
-    let limits = record.limits;
+    let (limits, spent) = (record.limits, state.allowance_model_spend(record));
     AllowanceView {
         holder: state.holder_name(&record.holder),
         gpu: amount(
@@ -33,15 +35,28 @@ fn view(state: &State, check: &AllowanceCheck<'_>, record: &AllowanceRecord) -> 
         cpu_hours: amount(cpu, limits.cpu_hours),
         memory_gib_hours: amount(memory, limits.memory_gib_hours),
         gpu_hours: amount(gpu, limits.gpu_hours),
-        exhausted: state.spent_limit(record, true).is_some(),
+        exhausted: state.spent_limit(record, true).is_some()
+            || state.is_model_allowance_spent(record),
         renews: record.renews,
+        model_usd: amount(
+            spent.cost.dollars(),
+            limits.models.cost.map(NanoUsd::dollars),
+        ),
+        model_tokens: amount(
+            spent.tokens() as f64,
+            limits.models.tokens.map(|it| it as f64),
+        ),
+        model_rate: limits.models.calls_per_minute,
+        unknown_cost_calls: spent.unpriced.saturating_add(spent.unmetered),
     }
 }
 
 /// An account's totals span namespaces, so a token for some namespaces sees only its own account.
 fn is_visible(state: &State, request: &ApiRequest, holder: &AllowanceHolder) -> bool {
     match holder {
-        AllowanceHolder::Namespace(name) => request.can_see(name),
+        AllowanceHolder::Namespace(name) | AllowanceHolder::AgentType(name, _) => {
+            request.can_see(name)
+        }
         AllowanceHolder::Account(account) => request.caller.as_ref().is_none_or(|caller| {
             caller.scope.allows_all_namespaces()
                 || state
@@ -59,10 +74,30 @@ pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<
             .map(|it| view(s, &check, it))
             .collect()
     };
+    app.control.commit_model_usage().await;
     let views = app.control.read(visible).await;
     response::json(&list::paginate_by_digest(request, views, "al", |it| {
         it.holder.clone()
     })?)
+}
+
+/// Parses `NAMESPACE/NAME` or `NAME`. The allowance of a removed type can still be changed.
+fn find_type(state: &State, text: &str) -> ApiResult<AllowanceHolder> {
+    let (namespace, name) = text.split_once('/').unwrap_or(("default", text));
+    let namespace = &state
+        .find_namespace(namespace, &Visibility::everything())?
+        .name;
+    let known = name.parse().ok().and_then(|name: Name| {
+        let exists = state.agents().type_named(namespace, &name).is_some();
+        let holder = AllowanceHolder::AgentType(namespace.clone(), name);
+        (exists || state.allowance(&holder).is_some()).then_some(holder)
+    });
+    known.ok_or_else(|| {
+        let message = format!(
+            "there is no agent type {name:?} in namespace {namespace}; see prismctl agent types"
+        );
+        ApiError::not_found(message).detail("field", "holder")
+    })
 }
 
 /// Accepts only known accounts, because a limit on a mistyped name would limit nothing.
@@ -71,7 +106,12 @@ fn find_holder(state: &State, text: &str) -> ApiResult<AllowanceHolder> {
         let record = state.find_namespace(name, &Visibility::everything())?;
         return Ok(AllowanceHolder::Namespace(record.name.clone()));
     }
-    let charged: BTreeSet<_> = state.usage_rows().map(|(key, _)| &key.account).collect();
+    if let Some(name) = text.strip_prefix("type:") {
+        return find_type(state, name);
+    }
+    let keys = state.usage_rows().map(|(key, _)| key);
+    let keys = keys.chain(state.model_usage_rows().map(|(key, _)| key));
+    let charged: BTreeSet<_> = keys.map(|key| &key.account).collect();
     let accounts = state
         .tokens()
         .map(|token| state.account_of_token(token))
@@ -92,7 +132,7 @@ fn find_holder(state: &State, text: &str) -> ApiResult<AllowanceHolder> {
         return Err(ApiError::invalid(message).detail("field", "holder"));
     }
     matches.pop_first().ok_or_else(|| {
-        let message = format!("no work is charged to {text:?}; use namespace:NAME, or a user:NAME or token:NAME as in prismctl usage --by user");
+        let message = format!("no work is charged to {text:?}; use namespace:NAME, type:NAME, or a user:NAME or token:NAME as in prismctl usage --by user");
         ApiError::new(Reason::NotFound, message).detail("field", "holder")
     })
 }
@@ -130,6 +170,14 @@ pub(crate) async fn set(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Respo
             old.memory_gib_hours,
         )?,
         gpu_hours: updated("gpu_hours", body.gpu_hours.as_deref(), old.gpu_hours)?,
+        models: limits::updated(
+            old.models,
+            [
+                ("model_usd", body.model_usd.as_deref()),
+                ("model_tokens", body.model_tokens.as_deref()),
+                ("model_rate", body.model_rate.as_deref()),
+            ],
+        )?,
     };
     app.propose(
         request,

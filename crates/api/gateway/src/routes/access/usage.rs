@@ -7,6 +7,7 @@ use axum::body::Body;
 use axum::http::Response;
 use prism_api::UsageRow;
 use prism_state::{AllowanceHolder, State, UsageAmount, UsageDate, UsageKey, usage_hours};
+use prism_types::model::ModelSpend;
 
 use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
@@ -85,6 +86,45 @@ fn is_visible(state: &State, request: &ApiRequest, key: &UsageKey) -> bool {
             && created().is_some_and(|day| key.date >= day || key.date == day.month()))
 }
 
+/// The rows of both ledgers, from the month of the first date to the last date.
+fn ledger_rows<'a>(
+    state: &'a State,
+    dates: &RangeInclusive<UsageDate>,
+) -> impl Iterator<Item = (&'a UsageKey, UsageAmount, ModelSpend)> {
+    let (first, last) = (dates.start().month(), *dates.end());
+    let resources = state
+        .usage_rows()
+        .skip_while(move |(key, _)| key.date < first)
+        .take_while(move |(key, _)| key.date <= last)
+        .map(|(key, amount)| (key, *amount, ModelSpend::default()));
+    let models = state
+        .model_usage_rows()
+        .filter(move |(key, _)| (first..=last).contains(&key.date))
+        .map(|(key, spent)| (key, UsageAmount::default(), *spent));
+    resources.chain(models)
+}
+
+/// A row without its group.
+fn amounts((resources, models): (UsageAmount, ModelSpend)) -> UsageRow {
+    let [cpu_hours, memory_gib_hours, gpu_hours] = usage_hours(resources);
+    UsageRow {
+        month: None,
+        namespace: None,
+        user: None,
+        node: None,
+        kind: None,
+        cpu_hours,
+        memory_gib_hours,
+        gpu_hours,
+        model_calls: models.calls,
+        input_tokens: models.input_tokens,
+        output_tokens: models.output_tokens,
+        cost_usd: models.cost.dollars(),
+        unpriced_calls: models.unpriced,
+        unmetered_calls: models.unmetered,
+    }
+}
+
 fn totals(
     state: &State,
     request: &ApiRequest,
@@ -98,10 +138,7 @@ fn totals(
     let by = |name: &'static str| groups.contains(&name);
     let (namespace, user) = (query.text("namespace"), query.text("user"));
     let (mut sums, mut names) = (BTreeMap::new(), BTreeMap::new());
-    let rows = state
-        .usage_rows()
-        .skip_while(|(key, _)| key.date < dates.start().month());
-    for (key, amount) in rows.take_while(|(key, _)| key.date <= *dates.end()) {
+    for (key, amount, spent) in ledger_rows(state, dates) {
         if !is_visible(state, request, key)
             || namespace.is_some_and(|it| it != key.namespace.as_str())
         {
@@ -132,30 +169,26 @@ fn totals(
                 key.node.as_ref().filter(|_| by("node")),
                 by("kind").then_some(key.kind),
             );
-            let sum: &mut UsageAmount = sums.entry(group).or_default();
-            *sum = sum.plus(*amount);
+            let sum: &mut (UsageAmount, ModelSpend) = sums.entry(group).or_default();
+            *sum = (sum.0.plus(amount), sum.1.plus(spent));
         }
     }
     let views = sums
         .into_iter()
-        .map(|((month, namespace, account, node, kind), sum)| {
-            let [cpu_hours, memory_gib_hours, gpu_hours] = usage_hours(sum);
-            UsageRow {
-                month: month.map(|it| it.to_string()),
-                namespace: namespace.cloned(),
-                user: account.and_then(|it| names.get(&it).cloned()),
-                node: node.cloned(),
-                kind: kind.map(|it| it.as_str().to_owned()),
-                cpu_hours,
-                memory_gib_hours,
-                gpu_hours,
-            }
+        .map(|((month, namespace, account, node, kind), sum)| UsageRow {
+            month: month.map(|it| it.to_string()),
+            namespace: namespace.cloned(),
+            user: account.and_then(|it| names.get(&it).cloned()),
+            node: node.cloned(),
+            kind: kind.map(|it| it.as_str().to_owned()),
+            ..amounts(sum)
         });
     Ok(views.collect())
 }
 
 pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let dates = requested_dates(request, UsageDate::of(app.control.now()))?;
+    app.control.commit_model_usage().await;
     let rows = app.control.read(|s| totals(s, request, &dates)).await?;
     if rows.is_empty() {
         list::reject_unmatchable(app, request).await?;

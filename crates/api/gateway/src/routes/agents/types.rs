@@ -122,6 +122,7 @@ pub(super) fn view(state: &State, of: &AgentType) -> AgentTypeView {
         message: halt.map(|halt| halt.message.to_string()),
         version: of.current,
         serving: of.serving().number,
+        rollback_version: of.rollback_target().map(|it| it.number),
         upgrade: of.upgrade.to_string(),
         max_failure_percent: of.max_failure_percent.into(),
         agents,

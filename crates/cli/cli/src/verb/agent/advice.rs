@@ -73,6 +73,14 @@ fn remedy(agent: &AgentView) -> Option<String> {
             )
         }
         AgentState::Parked | AgentState::Failed => format!("fix the cause, then run: {resume}"),
+        // Only a model limit pauses an agent that is within all limits of its `budget`.
+        // The message then has the command, which depends on whose limit it is.
+        AgentState::Paused
+            if agent.reason.as_deref() == Some("budget_reached")
+                && budget_flags(agent).is_empty() =>
+        {
+            "raise the limit that the message names; the agent then continues".to_owned()
+        }
         AgentState::Paused => resume + &budget_flags(agent),
         _ => return None,
     })
@@ -153,6 +161,15 @@ mod tests {
         (agent.usage.cpu_ms, agent.budget.wall_ms, agent.budget.cost) = (0, None, None);
         let expected = "prismctl --namespace text agent resume text --max-tokens N";
         assert_eq!(next_step(&agent).unwrap(), expected);
+    }
+
+    #[test]
+    fn an_agent_that_a_model_limit_paused_is_not_told_to_resume() {
+        let mut agent = AgentView::sample();
+        (agent.state, agent.reason) = (AgentState::Paused, Some("budget_reached".to_owned()));
+        let budget = &mut agent.budget;
+        (budget.cpu_ms, budget.wall_ms, budget.tokens, budget.cost) = (None, None, None, None);
+        assert!(next_step(&agent).unwrap().starts_with("raise the limit"));
     }
 
     #[test]

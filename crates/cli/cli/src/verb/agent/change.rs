@@ -12,8 +12,10 @@ use super::select::{self, SelectorArgs};
 use super::{advice, follow, get, show};
 use crate::exit::Failure;
 use crate::impact::ImpactReport;
+use crate::model_args::ModelLimitArgs;
 use crate::output::CliOutput;
 use crate::server::Server;
+use crate::verb::model::limit_update;
 use crate::verb::workload::wait::{STALL_LIMIT, TimeLimit};
 use crate::{bulk, json_arg};
 
@@ -33,6 +35,7 @@ pub struct AgentNames {
 #[command(after_help = "\
 Examples:
   prismctl agent resume research --max-cost 20
+  prismctl agent resume coder --max-model-usd 50
   prismctl agent resume billing --result '{\"paid\": true}'
   prismctl agent resume --type chat --reason attempts_exhausted
 
@@ -73,6 +76,8 @@ pub struct ResumeArgs {
     step: Option<String>,
     #[command(flatten)]
     budget: BudgetArgs,
+    #[command(flatten)]
+    model_limits: ModelLimitArgs,
 }
 
 /// Cancel agents and delete their journals, directories and sub-agents.
@@ -129,9 +134,21 @@ pub(super) async fn resume(
         release: None,
         budget: args.budget.body(),
     };
+    let limits = limit_update(&args.model_limits);
+    let set_limits = limits.as_ref().map(|update| {
+        move |it: &AgentView| {
+            routes::ModelBudgetSet
+                .at(it.id.to_string())
+                .json(update)
+                .untyped()
+        }
+    });
     let Some(name) = &args.agent else {
         let mut agents = args.selector.fetch(server).await?;
         agents.retain(is_resumable);
+        if let Some(request) = &set_limits {
+            select::apply(&agents, request, "set the model budget of", server, out).await?;
+        }
         let request = |it: &AgentView| {
             routes::AgentResume
                 .at(it.id.to_string())
@@ -142,6 +159,9 @@ pub(super) async fn resume(
         return select::report(&resumed, "resumed", out);
     };
     let agent = get::view(name, server).await?;
+    if let Some(request) = &set_limits {
+        server.request(request(&agent)).await?;
+    }
     let request = get::request(routes::AgentResume, &agent).exact_json(&body);
     let (resumed, answer) = server.fetch(request).await.map_err(|e| match e.reason() {
         Some(Reason::Forbidden | Reason::Unauthenticated) => e,

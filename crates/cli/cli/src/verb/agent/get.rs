@@ -11,6 +11,7 @@ use crate::exit::Failure;
 use crate::listing::{self, WatchArgs};
 use crate::output::{CliOutput, Format, Table, doc, text};
 use crate::server::{Server, typed};
+use crate::verb::model::metered_summary;
 
 /// Number of steps and of sub-agents in the summary.
 const SUMMARY_ROWS: u64 = 20;
@@ -72,7 +73,11 @@ async fn summary(name: &str, server: &Server, out: &CliOutput) -> Result<String,
         0 => String::new(),
         hidden => lines(format!("{hidden} more: {command}")),
     };
-    let mut sections = vec![out.rendered(&show::fields(&agent, &answer))];
+    let mut fields = show::fields(&agent, &answer);
+    if let Some(metered) = metered_summary(&agent.id.to_string(), server).await? {
+        fields.row(["model calls", &metered]);
+    }
+    let mut sections = vec![out.rendered(&fields)];
     let steps = request(routes::AgentSteps, &agent)
         .query("order", "desc")
         .query("limit", SUMMARY_ROWS);

@@ -52,6 +52,11 @@ pub fn has_any() -> bool {
     !backend::is_remote_only() && RunDir::all().iter().any(|run_dir| run_dir.job().is_some())
 }
 
+/// The ID and name of the newest local job.
+pub fn latest_job() -> Option<(String, String)> {
+    RunDir::of_namespace().filter_map(|it| it.job()).max()
+}
+
 /// Calls `work` with a server for the latest local job with this name or ID. Returns `None` if there is no such job.
 ///
 /// # Errors

@@ -36,7 +36,7 @@ use crate::settings::Globals;
 use crate::spec_file;
 pub use dependencies::resolve_after;
 use drive::RunDriver;
-pub use inspect::{RunAccess, all, has_any, has_run, view_of, with_latest_run};
+pub use inspect::{RunAccess, all, has_any, has_run, latest_job, view_of, with_latest_run};
 pub use interrupt::uncordon_nodes;
 use passthrough::PrintPosition;
 pub use prism_local_runs::failed_dependency::rejected_view;

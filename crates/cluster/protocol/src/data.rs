@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes as Blob;
 use prism_agent_blobs::{BlobAnswer, BlobCall, BlobError, BlobRequest};
 use prism_spec::{ContentRange, ImageRef, InstanceSpec};
+use prism_types::model::{Admission, AdmissionRequest, MeterSnapshot, UsageReceipt};
 use prism_types::{Bytes, Id, InstanceId, JobId, Name, NodeId, ResolvedImage, TaskRef};
 use serde::{Deserialize, Serialize};
 
@@ -208,6 +209,10 @@ pub enum DataAnswer {
     HostPorts(std::collections::BTreeSet<u16>),
     /// The decision about a route's visitor. Since data format 5.
     Visitor(Box<prism_services::VisitorAnswer>),
+    /// The terms and prices for a node's model meters. Since data format 5.
+    ModelUsage(Box<UsageReceipt>),
+    /// The decision about a model call. Since data format 5.
+    ModelCall(Admission),
 }
 
 impl DataAnswer {
@@ -245,6 +250,10 @@ pub enum DataRequest {
     Fetch(Box<crate::ObjectSet>, crate::FetchHistory),
     /// Requests a [`DataAnswer::Visitor`]. Since data format 5.
     Visitor(Box<prism_services::VisitorQuery>),
+    /// Reports model meters, and requests a [`DataAnswer::ModelUsage`]. Since data format 5.
+    ModelUsage(Vec<MeterSnapshot>),
+    /// Requests a [`DataAnswer::ModelCall`]. Since data format 5.
+    ModelCall(Box<AdmissionRequest>),
 }
 
 impl DataCall {

@@ -9,6 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use prism_types::image_build::{BuildBase, BuildOutput, StageRoot, StepOutcome};
 use prism_types::metering::{MeterReading, MeteredRun};
+use prism_types::model::{CallQuery, MeterSnapshot, ModelCall};
 use prism_types::workload_metrics::{MetricSample, TrafficReport};
 use prism_types::{Id, InstanceId, TimeMs, WorkloadId};
 
@@ -179,6 +180,11 @@ node_calls! {
     /// Lists the instances whose start waits for an image, a snapshot or other data. Needs a node
     /// with data format 5.
     LoadingInstances -> Vec<InstanceId>, since STREAMS;
+    /// Returns the model meters whose final totals are not committed. This and the next call need a
+    /// node with data format 5.
+    ReadModelMeters -> Vec<MeterSnapshot>, since STREAMS;
+    /// Lists the records of the model calls that were made on the node, newest first.
+    ListModelCalls { query: Box<CallQuery> } -> Vec<ModelCall>, since STREAMS;
 }
 
 impl NodeRequest {

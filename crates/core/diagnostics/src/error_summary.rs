@@ -16,9 +16,10 @@ use noise::{has_words, is_indented, is_noise, is_usage};
 pub use wrong_results::{find_ignored_error, reports_saving};
 
 /// Notes that Prism puts on the line before a program's own output.
-const PREFIX_NOTES: [RunNote; 4] = [
+const PREFIX_NOTES: [RunNote; 5] = [
     RunNote::ProcessLimit,
     RunNote::NetworkBlocked,
+    RunNote::ModelCallRefused,
     RunNote::ImageSettings,
     RunNote::OutputFiles,
 ];

@@ -44,11 +44,9 @@ pub(crate) fn write(data_dir: &Path, bundle: &JobBundle) -> io::Result<()> {
     parts.retain(|(part, files)| {
         !files.is_empty() && !part_paths(part).iter().any(|p| target.join(p).exists())
     });
-    let watched_sweep = bundle
-        .spec
-        .sweep()
-        .filter(|s| !exists && s.tracked_metric().is_some());
-    if parts.is_empty() && watched_sweep.is_none() {
+    let metrics = ExpectedMetrics::of(&bundle.spec)
+        .filter(|it| !exists && (it.objective.is_some() || it.rule.is_some() || it.has_model_apis));
+    if parts.is_empty() && metrics.is_none() {
         return Ok(());
     }
     let blobs: BTreeMap<&str, &Bytes> = bundle.blobs.iter().map(|(k, v)| (k.as_str(), v)).collect();
@@ -77,12 +75,9 @@ pub(crate) fn write(data_dir: &Path, bundle: &JobBundle) -> io::Result<()> {
             write_file(root, file, content, modified)?;
         }
     }
-    if let Some(sweep) = watched_sweep {
+    if let Some(metrics) = metrics {
         fs::create_dir_all(&temporary)?;
-        fs::write(
-            temporary.join(METRICS_FILE),
-            serde_json::to_vec(&ExpectedMetrics::of(sweep))?,
-        )?;
+        fs::write(temporary.join(METRICS_FILE), serde_json::to_vec(&metrics)?)?;
     }
     point!("worker.inputs.before_rename")?;
     if exists {

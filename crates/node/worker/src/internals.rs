@@ -24,7 +24,7 @@ pub use crate::metering::RunMeter;
 pub use crate::metrics::ExpectedMetrics;
 pub use crate::metrics_store::MetricsStore;
 pub use crate::outcome::digests::{files_digest, stdout_digest};
-pub use crate::outcome::{TAIL_MAX, collect, output_tail};
+pub use crate::outcome::{TAIL_MAX, add_model_usage, collect, output_tail};
 pub use crate::queue::{MayStart, Queue, TARGET_MIN};
 pub use crate::redact::Redactor;
 pub use crate::retention::keep_only;

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use prism_protocol::{Stream, TaskMetric};
-use prism_spec::{MetricScanner, SweepWork};
+use prism_spec::{JobSpec, MetricScanner, SweepWork};
 use prism_types::TaskRef;
 use serde::{Deserialize, Serialize};
 
@@ -17,7 +17,7 @@ const POLL_BYTES_MAX: usize = 256 << 10;
 const DISPLAY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The metrics that a sweep's beams should print.
-#[derive(Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[doc(hidden)]
 pub struct ExpectedMetrics {
     pub objective: Option<String>,
@@ -27,18 +27,24 @@ pub struct ExpectedMetrics {
     pub first_rung: Option<u32>,
     /// The index of the aggregate task, which is not a beam.
     pub aggregate: Option<u32>,
+    /// Whether the totals of a beam's model calls are added to its result.
+    #[serde(default)]
+    pub has_model_apis: bool,
 }
 
 impl ExpectedMetrics {
-    pub(crate) fn of(sweep: &SweepWork) -> Self {
+    /// Returns `None` for a job that is not a sweep.
+    pub(crate) fn of(spec: &JobSpec) -> Option<Self> {
+        let sweep = spec.sweep()?;
         let objective = sweep.objective.as_ref().map(|o| o.metric.clone());
         let rule = sweep.tracked_metric().map(|(metric, _)| metric.to_owned());
-        Self {
+        Some(Self {
             rule: rule.filter(|rule| Some(rule) != objective.as_ref()),
             objective,
             first_rung: sweep.early_stop.as_ref().map(|rule| rule.halving().first),
             aggregate: sweep.aggregate_index(),
-        }
+            has_model_apis: !spec.attached.model_apis.is_empty(),
+        })
     }
 }
 

@@ -3,6 +3,7 @@
 mod beam;
 pub(crate) mod digests;
 mod errors;
+mod model_usage;
 
 use std::cell::Cell;
 use std::path::Path;
@@ -19,6 +20,7 @@ use crate::logs;
 use crate::metrics::ExpectedMetrics;
 
 pub(crate) use digests::add_digests;
+pub use model_usage::add_model_usage;
 
 /// Maximum size of a result, in bytes.
 const RESULT_MAX: usize = 64 << 10;

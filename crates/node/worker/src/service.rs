@@ -28,6 +28,7 @@ mod image_calls;
 mod instance_calls;
 mod log_calls;
 mod metrics;
+mod model_calls;
 pub(crate) mod output;
 mod own_files;
 mod run_state;
@@ -156,6 +157,8 @@ impl NodeRpc for Service {
             LogCopyWrite { range, block } => self.write_log_copy(*range, block),
             ReadMeters {} => crate::metering::read_all(&self.shared),
             ForgetMeters { runs } => self.forget_meters(runs),
+            ReadModelMeters {} => self.read_model_meters(),
+            ListModelCalls { query } => self.list_model_calls(query),
             TakeTraffic {} => self.take_traffic(),
             AppendMetrics { at, samples } => self.write_metrics(move |it| it.append(at, &samples)),
             RepairMetrics { at, workload, copy } => self.write_metrics(move |it| it.repair(at, workload, &copy)),
@@ -191,8 +194,7 @@ impl NodeRpc for Service {
             ConnectDataTask { task, route } => data_tasks::connect(&self.shared, task, route),
             CommitCopy { commit } => self.with_executor(move |s, inbox| data_tasks::commit(s, inbox, &commit)),
             RemoveOldCopy { data } => self.with_executor(move |s, inbox| data_tasks::remove_old_copy(s, inbox, &data)),
-            SetDataGuards { guards, unchecked } =>
-                self.blocking(move |s| crate::data_guards::set(s, guards, unchecked).map_err(data::io_rejection)),
+            SetDataGuards { guards, unchecked } => self.blocking(move |s| crate::data_guards::set(s, guards, unchecked).map_err(data::io_rejection)),
             OpenBuildBase { build, image, refresh } => builds::open_base(&self.shared, build, image, refresh),
             ApplyBuildStep { build, step } => builds::apply(&self.shared, build, *step),
             CommitBuildStep { build, step, sandbox } => builds::commit(&self.shared, build, step, sandbox),

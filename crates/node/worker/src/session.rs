@@ -35,6 +35,7 @@ mod control_messages;
 mod events;
 mod greeting;
 mod leaving;
+mod model_calls;
 mod reports;
 mod retained_logs;
 mod services;
@@ -84,6 +85,7 @@ pub(crate) struct WorkerShared {
     pub(crate) agents: NodeAgents,
     pub(crate) metrics_store: crate::metrics_store::MetricsStore,
     pub(crate) run_meter: Arc<crate::metering::RunMeter>,
+    pub(crate) meter_hub: Arc<prism_meter_hub::MeterHub>,
     pub(crate) traces: TraceTable,
     pub(crate) membership: Arc<ServiceMembership>,
     pub(crate) gpus: staging::gpus::Gpus,
@@ -137,6 +139,7 @@ impl WorkerShared {
             metrics_store: crate::metrics_store::MetricsStore::new(&config.data_dir),
             data_guards: crate::data_guards::GuardStore::open(&config.data_dir),
             run_meter: crate::metering::RunMeter::open(&config.data_dir),
+            meter_hub: Arc::new(prism_meter_hub::MeterHub::new(&config.data_dir)),
             subpaths: Default::default(),
             pulls: Default::default(),
             lookups: service::ImageLookups::default(),
@@ -182,6 +185,7 @@ pub struct Worker {
     reports: Reports,
     logs: retained_logs::RetainedLogs,
     staging: staged::Staging,
+    meter_requests: model_calls::MeterRequests,
     lease: Lease,
     losses: services::RouterLosses,
     /// Tasks that the control plane no longer wants. Their leases are not renewed, even if stopping them failed.
@@ -328,6 +332,7 @@ impl Worker {
             reported_inventory: None,
             logs: retained_logs::RetainedLogs::new(),
             staging,
+            meter_requests: model_calls::MeterRequests::new(),
             lease: Lease::default(),
             losses: services::RouterLosses::default(),
             unwanted: BTreeSet::new(),
@@ -417,9 +422,11 @@ impl Worker {
             wanted.extend(run.filter(RunId::is_instance).map(|run| run.to_string()));
         }
         let mut removed = retention::keep_only(&data.join("scratch"), &wanted, discard)?;
-        let jobs = live
-            .iter()
-            .filter_map(|id| RunId::new(id.clone()).ok()?.as_task());
+        // The outcome of a beam that finished meanwhile is collected before its job arrives again.
+        let is_metered = |task: &TaskRef| {
+            crate::inputs::expected_metrics(data, task.job).is_some_and(|it| it.has_model_apis)
+        };
+        let jobs = tasks().filter(|t| live.contains(RunId::task(*t).as_str()) || is_metered(t));
         removed += retention::keep_only(
             &data.join("jobs"),
             &jobs.map(|t| t.job.to_string()).collect(),
@@ -439,6 +446,7 @@ impl Worker {
         Box::pin(async move {
             let shared = self.shared.clone();
             shared.channels.close_interrupted();
+            self.meter_requests.open_session(&shared);
             let Some((instances, mut statuses)) = self.instances.open_session().await else {
                 return self.instances.assert_alive();
             };
@@ -472,6 +480,7 @@ impl Worker {
                     }
                     Some(batch) = self.events.recv() => self.on_events(batch),
                     Some(update) = self.staging.next() => self.on_staging(update),
+                    Some(request) = self.meter_requests.next() => self.reports.push(request),
                     event = services.next() => self.on_service_event(event),
                     status = statuses.next() => {
                         let Some(status) = status else { break };
@@ -499,7 +508,7 @@ impl Worker {
                         self.reports.poll_metrics();
                     }
                     () = leave.changed() => {}
-                    () = shutdown.cancelled() => break self.leave(&end).await,
+                    () = shutdown.cancelled() => break self.leave(&end.to_control, &mut end.from_control).await,
                 }
                 self.work_or_leave(&mut leave);
             }

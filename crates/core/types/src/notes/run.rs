@@ -91,6 +91,8 @@ notes! {
     /// A background process still held an exec's output, and what it writes later is discarded.
     /// The message omits this, because clients may treat any message as an error.
     BackgroundOutput = "background_output",
+    /// Prism refused a model call, for example because a budget was spent.
+    ModelCallRefused = "model_call_refused",
 }
 
 const _: () = assert!(RunNote::ALL.len() <= u32::BITS as usize);

@@ -9,6 +9,7 @@ use prism_protocol::resume::Mismatch;
 use prism_protocol::{CallerConnection, JobBundle, ToControl, ToWorker};
 use prism_runtime::{BootMs, Launch, RuntimeError};
 use prism_types::{InstanceId, JobId, Millis, Rejection, RunId, RunReport, TaskRef};
+use tokio::sync::mpsc;
 
 use super::{LAUNCH_BATCH, Worker, is_single_instance, now, services};
 use crate::lease::boot_now;
@@ -284,11 +285,21 @@ impl Worker {
         }
     }
 
-    /// Returns the queued tasks before the daemon exits. Otherwise the leader could not know that
-    /// they never started, and would count an attempt for each.
-    pub(super) async fn leave(&mut self, end: &prism_protocol::WorkerEnd) {
-        const LINGER: std::time::Duration = std::time::Duration::from_millis(100);
+    /// Sends the last messages before the daemon exits.
+    pub(super) async fn leave(
+        &mut self,
+        to_control: &mpsc::Sender<ToControl>,
+        from_control: &mut mpsc::Receiver<ToWorker>,
+    ) {
         self.instances.stop();
+        self.return_unstarted_tasks(to_control).await;
+        self.flush_model_usage(to_control, from_control).await;
+    }
+
+    /// Otherwise the leader could not know that the queued tasks never started, and would count an
+    /// attempt for each.
+    async fn return_unstarted_tasks(&mut self, to_control: &mpsc::Sender<ToControl>) {
+        const LINGER: std::time::Duration = std::time::Duration::from_millis(100);
         let jobs = self.jobs.keys();
         let tasks: Vec<TaskRef> = jobs.flat_map(|job| self.queue.recall(*job)).collect();
         if tasks.is_empty() || !self.reports.is_open() {
@@ -300,10 +311,10 @@ impl Worker {
         };
         for message in [no_credits, ToControl::Returned(tasks)] {
             // If this fails, the tasks count as attempted.
-            let _ = end.to_control.try_send(message);
+            let _ = to_control.try_send(message);
         }
         // These messages are not acknowledged, and the connection closes on return, so allow time to send them.
-        let _ = tokio::time::timeout(LINGER, end.to_control.closed()).await;
+        let _ = tokio::time::timeout(LINGER, to_control.closed()).await;
     }
 
     /// Starts tasks in the free slots, unless the node is under pressure.

@@ -339,12 +339,7 @@ impl Reports {
                 }
             }
             let data_dir = &shared.config.data_dir;
-            // The job of a task that outlived a restart may be unknown.
-            let expected = match &spec {
-                Some(spec) => spec.sweep().map(ExpectedMetrics::of),
-                None => inputs::expected_metrics(data_dir, task.job),
-            };
-            let expected = expected.filter(|w| w.aggregate != Some(task.index));
+            let expected = expected_metrics(data_dir, task, spec.as_deref());
             let logs = launch::task_logs(data_dir, task);
             if has_disk {
                 clean_up(&shared, task, spec.as_deref(), &mut report);
@@ -352,7 +347,8 @@ impl Reports {
             if suspects_image && let Some(spec) = &spec {
                 images::note_unapplied(&shared, &spec.image, &spec.attached.start, &mut report);
             }
-            let mut outcome = outcome::collect(task, report, &logs, &expected.unwrap_or_default());
+            let mut outcome = outcome::collect(task, report, &logs, &expected.printed());
+            note_model_calls(&shared, spec.as_deref(), &expected, &mut outcome);
             if shared.config.allocations_fail_at_limit {
                 outcome::detect_allocation_failure(&mut outcome);
             }
@@ -496,6 +492,17 @@ impl Reports {
     }
 }
 
+/// The metrics of a beam, or the default for any other task. Blocking.
+fn expected_metrics(data_dir: &Path, task: TaskRef, spec: Option<&JobSpec>) -> ExpectedMetrics {
+    // The job of a task that outlived a restart may be unknown.
+    let expected = match spec {
+        Some(spec) => ExpectedMetrics::of(spec),
+        None => inputs::expected_metrics(data_dir, task.job),
+    };
+    let expected = expected.filter(|w| w.aggregate != Some(task.index));
+    expected.unwrap_or_default()
+}
+
 /// Whether a finished task may have left files to save or remove.
 fn has_disk(config: &crate::Config, task: TaskRef, spec: Option<&JobSpec>) -> bool {
     // An unsandboxed task has a directory, unless the runtime has reused it for another task.
@@ -534,6 +541,22 @@ fn clean_up(shared: &WorkerShared, task: TaskRef, spec: Option<&JobSpec>, report
     {
         report.cause = prism_types::StopCause::DiskExceeded;
         report.add_detail(&why);
+    }
+}
+
+/// Adds a task's model calls to its outcome, once the leader has their totals. Blocking.
+fn note_model_calls(
+    shared: &WorkerShared,
+    spec: Option<&JobSpec>,
+    expected: &ExpectedMetrics,
+    outcome: &mut TaskOutcome,
+) {
+    let report = &outcome.report;
+    if spec.is_none_or(|spec| !spec.attached.model_apis.is_empty())
+        && report.cause != prism_types::StopCause::StartFailed
+    {
+        let usage = shared.meter_hub.task_usage(outcome.task, report.started);
+        outcome::add_model_usage(outcome, usage, expected);
     }
 }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use prism_background::node_conditions;
+use prism_meter_hub::RecordLimits;
 use prism_protocol::ToControl;
 use prism_spawn::BlockingTask;
 use prism_telemetry::{Timer, catalog, global};
@@ -20,6 +21,8 @@ const SCAN_INTERVAL: Duration = Duration::from_secs(60);
 const FULL_QUERY_INTERVAL: Duration = Duration::from_secs(6 * 3_600);
 /// Maximum number of IDs in one query.
 const QUERY_IDS_MAX: usize = 4_096;
+/// The records of model calls may take the limit for logs divided by this, in addition to the logs.
+const MODEL_CALLS_DIVISOR: u64 = 4;
 
 pub(super) struct RetainedLogs {
     owners: Arc<BTreeMap<Id, Name>>,
@@ -91,7 +94,13 @@ fn measure_and_trim(
     // Allow a larger budget on a large disk.
     let disk_share = crate::facts::disk(&logs).map_or(0, |(_, size)| size / 10);
     let total = shared.config.logs_total.max(Bytes(disk_share));
-    let expired = crate::log_history::maintain(shared);
+    let record_limits = RecordLimits {
+        age: shared.config.log_limits.age,
+        per_work: shared.config.log_limits.size,
+        total: Bytes(total.0 / MODEL_CALLS_DIVISOR),
+    };
+    let expired = crate::log_history::maintain(shared)
+        .and(shared.meter_hub.records().trim(record_limits, super::now()));
     let trimmed = sizes
         .measure(&logs, &live)
         .and_then(|()| owners.map_or(Ok(0), |owners| sizes.trim(&logs, total, &live, owners)))
@@ -159,6 +168,8 @@ impl Worker {
             .sizes
             .ids()
             .chain(crate::staging::owners(&self.shared.config))
+            // The scan has reported the error, if there is one.
+            .chain(self.shared.meter_hub.records().works().unwrap_or_default())
             .collect();
         // A workload that has lost an instance may have been removed, so ask about it again.
         for owner in self.shared.log_history.take_grown() {
@@ -211,7 +222,12 @@ impl Worker {
         prism_spawn::blocking(move || {
             let live = live_jobs_and_agents(&shared);
             let is_live = |id: Id| live.contains(&id) || shared.table.is_active(InstanceId(id));
-            for id in removed.into_iter().filter(|id| !is_live(*id)) {
+            removed.retain(|id| !is_live(*id));
+            // What remains has no owner, so the next scan queries it again.
+            if let Err(error) = shared.meter_hub.records().remove_works(&removed) {
+                tracing::warn!(%error, "could not remove the model calls of deleted work");
+            }
+            for id in removed {
                 let dir = shared.config.data_dir.join("logs").join(id.to_string());
                 // If removal fails, the directory has no owner, so the next scan queries it again.
                 if crate::log_history::archive(&shared, id)

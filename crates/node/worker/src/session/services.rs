@@ -11,6 +11,7 @@ use prism_spec::{InstanceSpec, JobSpec};
 use prism_types::{JobId, Name, RunId, StopCause, TaskRef};
 use tokio::sync::{mpsc, oneshot, watch};
 
+use super::model_calls::METER_REQUEST;
 use super::{Worker, WorkerShared};
 use crate::membership::{MembershipError, ProxyWatch};
 use crate::staging::StagingError;
@@ -159,8 +160,11 @@ impl Worker {
         }
     }
 
-    /// Passes the leader's response to the proxy or to staging.
+    /// Passes the leader's response to the proxy, the meter hub or staging.
     pub(super) fn on_given(&mut self, number: u64, response: Result<DataAnswer, LeaderRefusal>) {
+        if number & (VISITOR_REQUEST | METER_REQUEST) == METER_REQUEST {
+            return self.meter_requests.on_response(number, response);
+        }
         if number & VISITOR_REQUEST == 0 {
             return self.staging.on_response(number, response);
         }

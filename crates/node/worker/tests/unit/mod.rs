@@ -21,6 +21,7 @@ mod metering;
 mod metrics_store;
 mod outcome;
 mod outcome_digests;
+mod outcome_model_usage;
 mod queue;
 mod redact;
 mod retention;

@@ -47,9 +47,17 @@ fn remote() -> Value {
     json!({"command": ["x"], "cluster": "b", "rerun_after": "30m"})
 }
 
+fn models() -> Value {
+    json!({
+        "model_apis": ["gemini", {"provider": "openai", "url": "http://llm:8080/v1", "secret": "own", "keep_bodies": true}],
+        "model_budget": {"usd": 0.5, "tokens": 1000, "calls_per_minute": 6},
+    })
+}
+
 fn jobs() -> Vec<Value> {
     vec![
         with(remote(), json!({"job": "a"})),
+        with(models(), json!({"job": "a", "command": ["x"]})),
         json!({"job": "a", "command": ["x"], "pools": ["burst", "*"], "verify": 2}),
         with(
             common(),
@@ -91,6 +99,10 @@ fn sweeps() -> Vec<Value> {
             remote(),
             json!({"sweep": "s", "space": {"g": [1]}, "pools": ["a"]}),
         ),
+        with(
+            models(),
+            json!({"sweep": "s", "command": ["x"], "space": {"g": [1]}}),
+        ),
         json!({"sweep": "s", "script": {"path": "s.py", "content_base64": "eA=="}, "space": {"g": [1]}, "search": "grid", "repeat": 2}),
     ]
 }
@@ -131,6 +143,7 @@ fn the_sandbox_schema_matches_the_parser() {
         "pause": {"on_timeout": true, "discard_memory": true, "wake": true, "retention": "1h"}, "annotations": {"a": "b"},
         "network_updates": true,
     });
+    let body = with(body, models());
     let parsed = parse_sandbox_wire(&serde_json::to_vec(&body).unwrap()).unwrap();
     let printed = sandbox_to_wire(&parsed);
     for property in properties(&document, "SandboxSubmission") {
@@ -190,6 +203,7 @@ fn the_workload_schema_matches_the_parser() {
         "devices": ["scope"], "restart": "on-failure", "health": {"http": "/", "port": 8080},
         "reserve": {"memory": "32Mi"},
     });
+    let process = with(process, models());
     let custom = json!({"name": "web", "kind": "custom", "replicas": 2, "config": {"a": "b"}});
     let container = json!({
         "workload": "web", "image": "web:1", "revision_id": "abc", "spread": "zone", "priority": 1,

@@ -1,5 +1,6 @@
 //! External resources of a job or sandbox: network, secrets, volumes and devices.
 
+use prism_types::model::{ModelApi, ModelBudget};
 use prism_types::{Bytes, EgressRule, Id, Name, PublishedPort, is_default};
 use serde::{Deserialize, Serialize};
 
@@ -48,6 +49,12 @@ pub struct Attachments {
     /// Whether each task of a job runs on two nodes, whose results must agree.
     #[serde(skip_serializing_if = "is_default")]
     pub verify: bool,
+    /// The model APIs that it may call, ordered by provider. Their keys are in `secrets`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub model_apis: Vec<ModelApi>,
+    /// Limits on the calls to them.
+    #[serde(skip_serializing_if = "is_default")]
+    pub model_budget: ModelBudget,
 }
 
 impl Attachments {
@@ -67,6 +74,8 @@ impl Attachments {
             inputs,
             offload: _,
             verify: _,
+            model_apis,
+            model_budget: _,
         } = self;
         !(network.is_empty()
             && !network_updates
@@ -77,6 +86,7 @@ impl Attachments {
             && devices.is_empty()
             && is_default(start)
             && inputs.is_empty()
+            && model_apis.is_empty()
             && services.is_empty())
     }
 
@@ -99,7 +109,26 @@ impl Attachments {
     pub fn has_network(&self) -> bool {
         !self.network.is_empty()
             || !self.publish.is_empty()
+            || !self.model_apis.is_empty()
             || self.secrets.iter().any(|s| s.host.is_some())
+    }
+
+    /// Whether a rule of `network` names methods or a path.
+    pub fn has_request_rules(&self) -> bool {
+        self.network.iter().any(EgressRule::has_request_pattern)
+    }
+
+    /// Whether the relay reads HTTPS requests, so that programs must trust its certificate authority.
+    pub fn intercepts_tls(&self) -> bool {
+        let mut hosts = self.secrets.iter().filter_map(|it| it.host.as_ref());
+        hosts.any(|host| host.starts_with("https:"))
+            || self.network.iter().any(EgressRule::intercepts_tls)
+            || self.model_apis.iter().any(|api| api.origin().is_tls)
+    }
+
+    /// Whether it has model settings or request rules, which only data format 5 can hold.
+    pub fn needs_format_5(&self) -> bool {
+        !self.model_apis.is_empty() || !is_default(&self.model_budget) || self.has_request_rules()
     }
 
     /// Returns a copy without the managed volume keys that the server added.
@@ -119,7 +148,7 @@ impl Attachments {
 pub struct SecretUse {
     /// Secret name.
     pub name: String,
-    /// Environment variable that receives the value, or a placeholder if `host` is set.
+    /// Environment variable that receives the value, or a placeholder if `host` is set or this is a model API's key.
     #[serde(skip_serializing_if = "is_default")]
     pub env: Option<String>,
     /// Path of the file that receives the value.

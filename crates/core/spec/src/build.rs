@@ -24,6 +24,10 @@ pub struct BuildSpec {
 }
 
 impl BuildSpec {
+    /// Why `network` is refused. A step could copy the relay's certificate into its image.
+    pub const NO_REQUEST_RULES: &str =
+        "a build's rules cannot name methods or paths; allow the whole host";
+
     /// Splits an entry of `secrets` into the mount's ID and the secret's name.
     pub fn secret_mount(text: &str) -> (String, String) {
         let (id, name) = match text.split_once('=') {

@@ -75,6 +75,7 @@ fn equivalent_field(word: &str, known: &[&str]) -> Option<&'static str> {
         "args" | "cmd" | "run" => "command",
         "expose" => "ports",
         "ingress" => "routes",
+        "model" | "models" | "llm" => "model_apis",
         "healthcheck" => "health",
         "working_dir" => "workdir",
         "stop_grace_period" => "grace",

@@ -11,6 +11,7 @@ mod health;
 mod inputs;
 mod job;
 mod kind;
+mod models;
 mod offload;
 mod options;
 mod placement;

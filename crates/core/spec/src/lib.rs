@@ -29,6 +29,8 @@ pub mod internals;
 mod job;
 pub mod limits;
 mod lines;
+mod model_apis;
+mod model_entry;
 mod no_break_space;
 mod offload;
 mod output;
@@ -91,6 +93,8 @@ pub use instance::{
 };
 pub use job::{Backoff, FileSpec, ImageRef, IsolationSpec, JobSpec, TaskSpec, VolumeSpec, Work};
 pub use lines::Lines;
+pub use model_apis::ClientVariables;
+pub use model_entry::{ModelApiEntry, ModelSpecError, model_budget_to_wire};
 pub use offload::{NameFilter, OffloadRules, OverflowRule};
 pub use output::{
     METRIC_LINE_MAX, MetricPoint, MetricScanner, Object, TrailingObject, embedded_object_line,

@@ -293,6 +293,10 @@ pub(crate) fn attachments(
     written
         .secrets
         .retain(|secret| secret.env.as_deref() != Some(crate::VmLogin::PASSWORD_VARIABLE));
+    // It names a model API's key under `model_apis`.
+    let secrets = &mut written.secrets;
+    secrets.retain(|secret| attached.model_api_of(secret).is_none());
+    let model_apis = attached.model_entries().map(|entry| entry.to_wire());
     let volumes: Vec<Value> = paths
         .iter()
         .map(|v| json!(v))
@@ -306,9 +310,16 @@ pub(crate) fn attachments(
         ("devices", json!(written.devices)),
         ("services", json!(written.services)),
         ("inputs", json!(written.inputs)),
+        ("model_apis", model_apis.collect::<Value>()),
     ];
     let fields = fields.into_iter().filter(|(_, list)| list.get(0).is_some());
     body.extend(fields.map(|(name, list)| (name.to_owned(), list)));
+    if let Some(budget) = non_default(&attached.model_budget) {
+        body.insert(
+            "model_budget".to_owned(),
+            crate::model_budget_to_wire(*budget),
+        );
+    }
     if let Value::Object(start) = json!(attached.start) {
         body.extend(start);
     }

@@ -10,6 +10,7 @@ mod inputs;
 mod instances;
 mod large;
 mod microvms;
+mod model_apis;
 mod placement;
 mod pools;
 mod properties;

@@ -45,7 +45,7 @@ impl WorkloadView {
             None => std::slice::from_ref(it),
         });
         let rules = rules.filter_map(|it| it.as_str().filter(|it| *it != "none"));
-        let flag = |rule: &str| match rule.contains(['*', '[']) {
+        let flag = |rule: &str| match rule.contains(['*', '[', '|', ' ', '?', '&']) {
             true => format!(" --network '{rule}'"),
             false => format!(" --network {rule}"),
         };

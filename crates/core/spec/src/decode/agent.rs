@@ -44,7 +44,7 @@ pub(super) const RIGHTS_FIELDS: &[Field] = fields! {
     "rights" in [Agent] { type: "object", default: "the owner's", schema: object() }
     /// Allows job and sweep steps.
     "rights.jobs" in [Agent] { type: "boolean", default: "`false`", schema: boolean() }
-    /// Secrets that its jobs may use.
+    /// Secrets that its jobs may use. A job needs no entry for the key of a model API that the agent has too.
     "rights.secrets" in [Agent] { type: "list of strings", default: "none", schema: list(text()) }
     /// Host rights of its jobs, as in `token create --allow`. The owner must hold them.
     "rights.allow" in [Agent] { type: "list of strings", default: "none", schema: list(text()) }

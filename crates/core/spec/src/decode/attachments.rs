@@ -17,14 +17,14 @@ pub(super) const DEVICE_FIELDS: &[Field] = fields! {
 };
 
 pub(super) const NETWORK_FIELDS: &[Field] = fields! {
-    /// Outbound access, as for jobs: `none`, `internet`, or up to 256 host names, wildcards, addresses and CIDR ranges. Private addresses need a
-    /// token with `--allow private-network`. Refused for `kind: docker`, which uses Docker's unfiltered bridge network.
+    /// Outbound access, as for jobs: `none`, `internet`, or up to 256 host names, wildcards, addresses, CIDR ranges and request rules. Private addresses
+    /// need a token with `--allow private-network`. Refused for `kind: docker`, which uses Docker's unfiltered bridge network.
     "network" in [Workload] { type: "string or list of strings", default: "`none`", schema: text_or_short_list(limits::ATTACHED_MAX) }
-    /// Outbound access: `none`, `internet`, or up to 256 host names, wildcards, addresses and CIDR ranges. Private addresses need a token with
-    /// `--allow private-network`.
+    /// Outbound access: `none`, `internet`, or up to 256 host names, wildcards, addresses, CIDR ranges and request rules such as
+    /// `GET example.com/docs/*`. Private addresses need a token with `--allow private-network`.
     "network" in [AgentProcess] { type: "string or list of strings", default: "`none`", schema: text_or_short_list(limits::ATTACHED_MAX) }
-    /// Outbound access: `none`, `internet` (all public addresses), or up to 256 host names, wildcards, addresses and CIDR ranges, each with an
-    /// optional `:PORT` or `:FROM-TO`. Private addresses must be listed explicitly and need a token with `--allow private-network`.
+    /// Outbound access: `none`, `internet`, or up to 256 host names, wildcards, addresses and CIDR ranges with an optional `:PORT` or `:FROM-TO`, and
+    /// request rules such as `GET example.com/docs/*`. Private addresses must be listed, and need a token with `--allow private-network`.
     "network" in [Job, Sweep, Sandbox] { type: "string or list of strings", default: "`none`", schema: text_or_short_list(limits::ATTACHED_MAX) }
     /// Lets `sandbox update` add rules to a running sandbox that started with `network: none`. Has no effect on a microVM, or on a node that cannot
     /// open `/dev/net/tun`.
@@ -133,6 +133,7 @@ pub(super) fn attachments(
             return Err(top.require("isolation")?.error("an unsandboxed process uses the node's network directly: `network`, `publish` and a secret's `host` need a sandbox"));
         }
     }
+    super::models::add_to(top, kind, &mut attached)?;
     Ok(attached)
 }
 
@@ -225,6 +226,7 @@ fn origin(text: &str) -> Result<String, String> {
     let mut rule: EgressRule = host.trim_end_matches('/').parse()?;
     rule.ports.get_or_insert(default_port..=default_port);
     match rule.to {
+        _ if rule.has_request_pattern() => Err("expected only a host name; to limit the secret to some requests, add a request rule to `network`".to_owned()),
         Destination::Name(_) => Ok(format!("{scheme}://{rule}")),
         _ => Err("expected a host name such as api.example.com; to reach an IP address or the node itself, list it in `network` and pass the secret with `env`".to_owned()),
     }

@@ -103,8 +103,9 @@ fn text(c: &Cursor<'_>) -> Result<String, SpecError> {
 }
 
 fn network_rule(c: &Cursor<'_>) -> Result<String, SpecError> {
-    if c.as_text() != Some("none") {
-        c.parse::<EgressRule>("none, internet, or a list of host names and address ranges")?;
+    const EXPECTED: &str = "none, internet, or a list of host names and address ranges";
+    if c.as_text() != Some("none") && c.parse::<EgressRule>(EXPECTED)?.has_request_pattern() {
+        return Err(c.error(crate::BuildSpec::NO_REQUEST_RULES));
     }
     text(c)
 }

@@ -99,6 +99,8 @@ pub(super) fn base(top: &Cursor<'_>, noun: &str) -> Result<JobSpec, SpecError> {
     let mut attached = super::attachments::attachments(top, isolation, None)?;
     attached.offload = Box::new(super::offload::rules(top)?);
     attached.verify = super::offload::verify(top)?;
+    let env = env(top)?;
+    super::models::check(top, &attached, isolation, &env)?;
     attached
         .check_offload()
         .map_err(|(field, why)| top.error_below(field, why))?;
@@ -112,7 +114,7 @@ pub(super) fn base(top: &Cursor<'_>, noun: &str) -> Result<JobSpec, SpecError> {
         group: top.get("group").map(|c| c.name()).transpose()?,
         task: task_text(top)?,
         work: Work::List { tasks: Vec::new() },
-        env: env(top)?,
+        env,
         files: Vec::new(),
         image: image(top)?,
         isolation,

@@ -51,14 +51,21 @@ pub(super) fn job(top: &Cursor<'_>) -> Result<UnresolvedJob, SpecError> {
     if program.is_empty() && has_default {
         program.command = Some(Vec::new());
     }
-    Ok(UnresolvedJob {
+    let job = UnresolvedJob {
         schedule,
         local: super::project::local(top)?,
         files: files::files(top)?,
         work: work(top, &program, spec.project.repeat)?,
         spec,
         program,
-    })
+    };
+    if let WorkDraft::List { tasks } = &job.work {
+        for (index, task) in tasks.iter().enumerate() {
+            let checked = job.spec.attached.check_model_variables(&task.env);
+            checked.map_err(|why| top.error_below("tasks", format!("task {index}: {why}")))?;
+        }
+    }
+    Ok(job)
 }
 
 fn work(top: &Cursor<'_>, job_program: &Program, repeat: u32) -> Result<WorkDraft, SpecError> {

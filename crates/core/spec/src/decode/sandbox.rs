@@ -97,6 +97,7 @@ pub(super) fn sandbox(
     if isolation.is_guest() {
         resources::check_guest(top, &spec.resources, &spec.attached)?;
     }
+    super::models::check(top, &spec.attached, isolation, &spec.env)?;
     check_monitor(top, &spec)?;
     Ok(spec)
 }

@@ -2,8 +2,8 @@
 
 use super::{
     agent, agent_type, attachments, build, common, exposure, files, health, inputs, job, kind,
-    offload, options, placement, policy, pool, program, project, provider, resources, retries,
-    sandbox, schedule, search, service, space, sweep, vm, volumes, workload,
+    models, offload, options, placement, policy, pool, program, project, provider, resources,
+    retries, sandbox, schedule, search, service, space, sweep, vm, volumes, workload,
 };
 use crate::fields::Field;
 
@@ -36,6 +36,7 @@ pub static SECTIONS: &[(&str, &[&[Field]])] = &[
     ("Recurring runs", &[schedule::FIELDS]),
     ("Volumes", &[volumes::FIELDS]),
     ("Network and secrets", &[attachments::NETWORK_FIELDS]),
+    ("Model calls", &[models::FIELDS]),
     ("Service network", &[service::FIELDS]),
     ("Published ports and routes", &[exposure::FIELDS]),
     ("Container settings", &[options::FIELDS]),

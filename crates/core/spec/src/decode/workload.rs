@@ -6,7 +6,7 @@ use std::sync::Arc;
 use prism_types::{Bytes, MilliCpu, Name, STDERR_VARIABLE};
 
 use super::{
-    common, exposure, files, health, kind, options, policy, project, resources, service, vm,
+    common, exposure, files, health, kind, models, options, policy, project, resources, service, vm,
 };
 use crate::cursor::Cursor;
 use crate::draft::FileDraft;
@@ -57,6 +57,8 @@ pub(crate) fn workload(
         policy,
     };
     exposure::check(top, &spec)?;
+    let budget = spec.instance.attached.check_model_budget();
+    budget.map_err(models::located(top))?;
     if let Some(c) = top.get("pools") {
         spec.check_pools().map_err(|why| c.error(why))?;
     }
@@ -104,14 +106,17 @@ pub(super) fn instance(
     if let Some(table) = top.get("reserve") {
         requests.memory = reserved_memory(&table, &kind, resources.memory)?;
     }
+    // Images such as Elasticsearch read settings from variables like `discovery.type`.
+    let env = env(top, &kind)?;
+    let checked = attached.check_model_apis(IsolationSpec::Sandbox, &env);
+    checked.map_err(models::located(top))?;
     Ok(InstanceSpec {
         name: Some(name.clone()),
         namespace: common::namespace(top)?,
         labels: common::labels(top)?,
         resources,
         requests,
-        // Images such as Elasticsearch read settings from variables like `discovery.type`.
-        env: env(top, &kind)?,
+        env,
         project: project::project(top, &attached)?,
         attached,
         timeout: None,

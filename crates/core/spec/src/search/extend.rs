@@ -136,7 +136,7 @@ impl JobSpec {
             ),
             (
                 Other,
-                "image settings, inputs, network, services, secrets, devices or named volumes",
+                "image settings, inputs, network, services, secrets, model_apis, model_budget, devices or named volumes",
                 self.attached.as_written() == file.attached.as_written(),
             ),
             (Other, "isolation", self.isolation == file.isolation),

@@ -145,7 +145,7 @@ fn scale(policy: &ScalePolicy) -> Value {
     Value::Object(without_nulls(fields))
 }
 
-pub(super) fn without_nulls(object: Value) -> Map<String, Value> {
+pub(crate) fn without_nulls(object: Value) -> Map<String, Value> {
     let Value::Object(mut fields) = object else {
         return Map::new();
     };

@@ -80,6 +80,7 @@ fn needs_at_least(spec: &InstanceSpec, other: &InstanceSpec) -> bool {
         && (spec.needs_staging() || !other.needs_staging())
         && (others.paths.is_empty() || !own.paths.is_empty())
         && (own.restricts_nodes() || !others.restricts_nodes())
+        && (own.needs_format_5() || !others.needs_format_5())
         && others.placement == own.placement
         && others.publish.iter().all(|p| own.publish.contains(p))
         && others.volumes.iter().all(|v| own.volumes.contains(v))

@@ -113,6 +113,12 @@ fn step_settings(namespace: &Name, body: &BuildBody) -> Result<SandboxSpec, Reje
         Some(rules) => fields["network"] = json!(rules),
     }
     let parsed = parse_sandbox_wire(fields.to_string().as_bytes());
+    if parsed
+        .as_ref()
+        .is_ok_and(|it| it.attached.has_request_rules())
+    {
+        return Err(invalid("network", prism_spec::BuildSpec::NO_REQUEST_RULES));
+    }
     Ok(SandboxSpec {
         namespace: namespace.clone(),
         resources: Resources {

@@ -119,6 +119,15 @@ impl<'a> AccessNeeds<'a> {
                 address: None,
             });
         }
+        if let Some(api) = attached.model_apis.iter().find(|api| api.is_private()) {
+            let url = api.base_url();
+            self.needs.push(AccessNeed {
+                right: Right::PrivateNetwork,
+                field: "model_apis",
+                why: format!("model_apis: {url} gives access to the node's private network"),
+                address: None,
+            });
+        }
         self.add_ports(&attached.publish);
         self
     }

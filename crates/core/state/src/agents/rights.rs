@@ -135,7 +135,8 @@ impl State {
         Ok(())
     }
 
-    /// Checks a step's job. It may mount the read-only paths that the agent itself mounts.
+    /// Checks a step's job. It may mount the read-only paths that the agent itself mounts, and use
+    /// the keys of the agent's own model APIs for the same servers.
     ///
     /// # Errors
     /// `forbidden` if the agent lacks a right.
@@ -143,8 +144,12 @@ impl State {
         if self.agent_rights(agent).any(|rights| !rights.jobs) {
             return Err(lacks(agent, "`rights.jobs`"));
         }
+        let own = self.agent_program(agent).map(|it| &it.instance.attached);
         for secret in &job.attached.secrets {
-            self.check_agent_right(agent, AgentNeed::Secret(&secret.name))?;
+            // `rights.secrets` would also let a job print the key.
+            if !own.is_some_and(|own| own.shares_model_key(&job.attached, secret)) {
+                self.check_agent_right(agent, AgentNeed::Secret(&secret.name))?;
+            }
         }
         let allowed = self.agent_host_rights(agent);
         if allowed.covers(AccessNeeds::of_job(job).rights()) {

@@ -11,6 +11,7 @@ use prism_spec::{
 use prism_types::{FailureCause, Right, VolumeAccess, driver_feature};
 
 use super::guest_fit::{guest_mismatch, lacks_host_image, lacks_shared_volumes};
+use super::model_fit::lacks_model_support;
 use crate::NodeRecord;
 use crate::pools::pool_node_mismatch;
 
@@ -266,12 +267,15 @@ const NO_GUESTS: &str =
     " (run `prismctl doctor` on the node; without KVM, prismd needs --allow-emulation)";
 const NO_HOST_DIRS: &str = "does not allow mounting host directories (`volumes`); start it with --allow host-paths, or offer a named volume with --volume NAME=DIR";
 
-/// The first constraint, volume or device that rules out `node`.
+/// The first constraint, newer setting, volume or device that rules out `node`.
 pub fn lacks_attached(node: &NodeRecord, attached: &Attachments) -> Option<NodeMismatch> {
     if let Some(constraint) = unmet_constraint(node, attached) {
         return Some(NodeMismatch::other(format!(
             "does not meet the constraint {constraint}"
         )));
+    }
+    if let Some(mismatch) = lacks_model_support(node, attached) {
+        return Some(mismatch);
     }
     if !attached.paths.is_empty() && !node.rights().contains(Right::HostPaths) {
         return Some(NodeMismatch::new(FailureCause::NodePolicy, NO_HOST_DIRS));

@@ -14,6 +14,7 @@ pub(crate) mod history;
 pub(crate) mod index;
 pub(crate) mod key;
 pub(crate) mod member;
+mod model_fit;
 pub(crate) mod node;
 pub(crate) mod node_failures;
 pub(crate) mod ports;

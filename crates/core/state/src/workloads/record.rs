@@ -125,6 +125,7 @@ impl State {
 
     /// Older servers cannot read a spec with start settings, placement rules or service grants.
     pub(crate) fn check_placement_support(&self, attached: &Attachments) -> Result<(), Rejection> {
+        self.check_model_support(attached)?;
         if !attached.inputs.is_empty() {
             self.require_named_format("`inputs`")?;
         }

@@ -75,6 +75,7 @@ pub(super) fn admit(
 ) -> Result<(), Rejection> {
     let (state, spec) = (d.state, &*program.instance);
     state.find_namespace(spec.namespace.as_str(), &Visibility::everything())?;
+    state.check_model_support(&spec.attached)?;
     if !program.ignore.is_empty() {
         state.require_format_4("agents with `ignore`")?;
     }

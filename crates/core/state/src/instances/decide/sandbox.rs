@@ -323,11 +323,19 @@ pub(crate) fn update(
     if !is_changeable(&record) {
         return Err(wrong_state(&record, "its settings cannot be changed"));
     }
+    // A relay gets its certificate authority only at the start.
+    if network.is_some_and(|rules| rules.iter().any(EgressRule::has_request_pattern))
+        && (!record.state.is_final() || record.pause.is_some())
+    {
+        let hint = "rules with methods or paths apply only from a start, so stop it, change its rules and start it again";
+        return Err(wrong_state(&record, hint));
+    }
     let spec = Arc::make_mut(&mut record.spec);
     if let Some(rules) = network {
         // Replacing a rule needs the same right as adding it.
         crate::access::decide::token::check_instance_host_access(d, spec)?;
         spec.attached.network = rules.to_vec();
+        d.state.check_model_support(&spec.attached)?;
         crate::access::decide::token::check_instance_host_access(d, spec)?;
     }
     if let Some(time) = pause_retention {

@@ -68,6 +68,7 @@ fn create_or_update(
     AccessNeeds::of_workload(spec)
         .check_fields(d.state, caller_rights(d, &spec.instance.namespace))
         .map_err(|(field, why)| WorkloadRefusal::new(id, field, why))?;
+    d.state.check_model_support(&spec.instance.attached)?;
     super::offload::check(d.state, spec)
         .map_err(|(field, why)| WorkloadRefusal::new(id, field, why))?;
     super::logins::check(d.state, spec).map_err(|why| WorkloadRefusal::new(id, "routes", why))?;

@@ -95,3 +95,17 @@ serve s1; soon serves v1; soon rm site/up; halt s1; kill "$(cut -d ' ' -f 1 s1/d
 soon test ! -e s1/data/supervisor/supervisor.sock; same "$(< site/saved)" v1; serve s1"#,
     );
 }
+
+#[test]
+#[long]
+fn a_guest_calls_a_model_api_with_a_key_that_it_cannot_read() {
+    with_service(
+        AS_ROOT,
+        r#"sb create --name box --memory 256Mi --model-api openai=https://good.test/v1,secret=key
+sb create --name small --image busybox --memory 128Mi --model-api openai=http://good.test/v1,secret=key; : > served
+guest box 'curl -fsS $OPENAI_BASE_URL/models'; guest "$(sb fork small)" 'wget -qO- $OPENAI_BASE_URL/models'
+same "$(uniq -c served | xargs)" '2 good.test Bearer open-sesame'
+guest box '{ env; grep -rsa open- /run /tmp /dev/shm /etc/ssl || true; } | rev' > seen
+grep -qa msirp-yb-dedda seen; ends 1 grep -a emases seen"#,
+    );
+}

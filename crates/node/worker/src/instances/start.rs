@@ -352,7 +352,7 @@ fn stage(
     staged.ingress = members::ingress_access(shared, record);
     staging::stage(
         shared,
-        id.0,
+        staging::StagingOwner::of_instance(record),
         (image, &attached, &spec.options),
         source,
         &mut staged,

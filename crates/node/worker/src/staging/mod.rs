@@ -13,6 +13,7 @@ pub(crate) mod gpus;
 pub(crate) mod host_binds;
 pub(crate) mod images;
 pub(crate) mod inheritance;
+mod model_apis;
 pub(crate) mod mount_points;
 pub(crate) mod mounts;
 pub(crate) mod ownership;
@@ -34,6 +35,7 @@ use std::time::Duration;
 
 use prism_downloads::Store;
 use prism_fs::entries;
+use prism_lifecycle::SavedInstance;
 use prism_runtime::{Launch, ServiceLink, Volume};
 use prism_spec::{Attachments, ContainerOptions, ImageRef, JobSpec, Project, TASK_DIR};
 use prism_types::{Env, Id, JobId, Name};
@@ -44,6 +46,27 @@ use secrets::SecretSource;
 
 pub(crate) use error::{StagingError, cannot, field_error};
 pub(crate) use ownership::program_owner;
+
+/// The job or instance whose inputs are staged.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct StagingOwner<'a> {
+    pub id: Id,
+    /// The job, sandbox, workload or agent that its model calls count against.
+    pub work: Id,
+    pub namespace: &'a Name,
+}
+
+impl<'a> StagingOwner<'a> {
+    pub(crate) fn of_instance(record: &'a SavedInstance) -> Self {
+        let agent = record.spec.agent.as_ref().map(|agent| agent.id.0);
+        let workload = record.replica.map(|replica| replica.workload.0);
+        Self {
+            id: record.id.0,
+            work: agent.or(workload).unwrap_or(record.id.0),
+            namespace: &record.spec.namespace,
+        }
+    }
+}
 
 /// The staged resources that are added to each launch of a job or sandbox.
 #[derive(Debug, Default)]
@@ -116,12 +139,17 @@ pub(crate) fn fetch_image(
 /// Adds the volumes, devices, secrets and network of any kind of work.
 pub(crate) fn stage(
     shared: &WorkerShared,
-    owner: Id,
+    owner: StagingOwner<'_>,
     (image, attached, options): (&ImageRef, &Attachments, &ContainerOptions),
     source: SecretSource,
     staged: &mut StagedInputs,
 ) -> Result<(), StagingError> {
     let config = &shared.config;
+    let has_request_rules = attached.network.iter().any(|it| it.has_request_pattern());
+    let needs_meter = !attached.model_apis.is_empty();
+    if (needs_meter || has_request_rules) && !shared.runtime.supports_metering() {
+        return Err(StagingError::OldRelay);
+    }
     volumes::require_volumes_exist(shared, attached).map_err(field_error("volumes"))?;
     volumes::stage(config, attached, staged).map_err(field_error("volumes"))?;
     for name in &attached.devices {
@@ -152,7 +180,12 @@ pub(crate) fn stage_job(
     }
     fetch_image(shared, job.0, &spec.image)?;
     subpath_guard::admit_job(shared, job, spec).map_err(field_error("volumes"))?;
-    stage(shared, job.0, inputs, SecretSource::Leader, &mut staged)?;
+    let owner = StagingOwner {
+        id: job.0,
+        work: job.0,
+        namespace: &spec.namespace,
+    };
+    stage(shared, owner, inputs, SecretSource::Leader, &mut staged)?;
     if spec.attached.start.may_change_user() {
         secrets::share_files(&shared.config, job.0).map_err(field_error("secrets"))?;
     }

@@ -12,14 +12,14 @@ use prism_protocol::DataRequest;
 use prism_spec::{Attachments, ContainerOptions, InstanceSpec, SecretUse};
 use prism_types::{Env, Id, InstanceId, MessageMarker, NodeId, RunId, RunNote, RunReport};
 
-use super::StagedInputs;
 use super::ownership::FileOwner;
+use super::{StagedInputs, StagingOwner, model_apis};
 use crate::Config;
 use crate::session::WorkerShared;
 
 /// Placeholder for a secret that stays outside the sandbox. Clients refuse to send a request if the
 /// variable has no value.
-const PLACEHOLDER: &str = "added-by-prism";
+pub(super) const PLACEHOLDER: &str = "added-by-prism";
 const TUN: &str = "/dev/net/tun";
 const CA_BUNDLE_PATH: &str = "/run/prism-roots.pem";
 const CA_BUNDLE_VARIABLES: [&str; 7] = [
@@ -98,9 +98,14 @@ pub(crate) fn keep_only(node: NodeId, is_wanted: impl Fn(Id) -> bool) {
     }
 }
 
+/// Holds one file for each of the [`values`].
+pub(super) fn given_dir(config: &Config, owner: Id) -> PathBuf {
+    dir(config, owner).join("given")
+}
+
 /// The values that a job or sandbox was given.
 pub(crate) fn values(config: &Config, owner: Id) -> Vec<Vec<u8>> {
-    entries(&dir(config, owner).join("given"))
+    entries(&given_dir(config, owner))
         .flat_map(|(_, path)| fs::read(path))
         .collect()
 }
@@ -110,11 +115,11 @@ pub(crate) fn add_value(config: &Config, owner: Id, value: &[u8]) -> io::Result<
     let dir = dir(config, owner);
     ensure_private_dir(&dir)?;
     let digest = prism_objects::sha256_of(value)?.0;
-    replace(&dir.join("given").join(digest), value)
+    replace(&given_dir(config, owner).join(digest), value)
 }
 
 /// Reads a secret as text for a variable or header, without trailing newlines or a byte order mark.
-fn text(config: &Config, owner: Id, name: &str) -> io::Result<String> {
+pub(super) fn text(config: &Config, owner: Id, name: &str) -> io::Result<String> {
     let text = String::from_utf8(fs::read(dir(config, owner).join("values").join(name))?)
         .ok()
         .filter(|text| !text.contains('\0'));
@@ -129,23 +134,21 @@ fn text(config: &Config, owner: Id, name: &str) -> io::Result<String> {
         .to_owned())
 }
 
-/// Returns the environment variables for the staged secrets.
+/// Returns the environment variables for the staged secrets, model APIs and CA bundle.
 pub(crate) fn variables(config: &Config, owner: Id, attached: &Attachments) -> io::Result<Env> {
     let mut env = Env::default();
     for secret in &attached.secrets {
-        match (&secret.env, &secret.host) {
-            (Some(name), None) => env.set(name, text(config, owner, &secret.name)?),
-            (Some(name), Some(_)) => env.set(name, PLACEHOLDER),
-            (None, _) => {}
-        }
-        if secret
-            .host
-            .as_ref()
-            .is_some_and(|host| host.starts_with("https:"))
-        {
-            env.extend(CA_BUNDLE_VARIABLES.map(|name| (name, CA_BUNDLE_PATH)));
+        let stays_outside = secret.host.is_some() || attached.model_api_of(secret).is_some();
+        match &secret.env {
+            Some(name) if stays_outside => env.set(name, PLACEHOLDER),
+            Some(name) => env.set(name, text(config, owner, &secret.name)?),
+            None => {}
         }
     }
+    if attached.intercepts_tls() {
+        env.extend(CA_BUNDLE_VARIABLES.map(|name| (name, CA_BUNDLE_PATH)));
+    }
+    model_apis::add_variables(attached, &mut env);
     Ok(env)
 }
 
@@ -223,7 +226,7 @@ pub(crate) fn uses_relay(attached: &Attachments) -> bool {
 
 pub(super) fn stage(
     shared: &WorkerShared,
-    owner: Id,
+    owner: StagingOwner<'_>,
     (image, attached, options): (&prism_spec::ImageRef, &Attachments, &ContainerOptions),
     source: SecretSource,
     staged: &mut StagedInputs,
@@ -231,16 +234,50 @@ pub(super) fn stage(
     if attached.secrets.is_empty() && !uses_relay(attached) {
         return Ok(());
     }
-    let (config, dir) = (&shared.config, dir(&shared.config, owner));
+    let (config, dir) = (&shared.config, dir(&shared.config, owner.id));
     ensure_private_dir(&dir)?;
-    let mut settings = Settings {
+    let credentials = stage_values(shared, owner.id, attached, source, staged)?;
+    let settings = Settings {
         allow: attached.network.clone(),
         publish: attached.publish.clone(),
-        credentials: Vec::new(),
+        credentials,
         dns: options.dns.clone(),
         proxy: config.offers.egress_proxy.clone(),
         ingress: staged.ingress.take(),
+        meter: model_apis::meter_settings(config, owner, attached)?,
     };
+    staged.env = variables(config, owner.id, attached)?;
+    if uses_relay(attached) {
+        let files = settings.write(&dir, prism_downloads::roots_pem)?;
+        staged.network = Some(dir);
+        super::resolver::stage_relay(&files.resolver, &options.dns_search, staged)?;
+        if let Some(roots) = files.roots {
+            let image_bundle =
+                super::images::read(shared, image, SYSTEM_CA_BUNDLE).unwrap_or_default();
+            io::Write::write_all(
+                &mut fs::File::options().append(true).open(&roots)?,
+                &image_bundle,
+            )?;
+            staged.layers.push(ca_bundle_layer(
+                &roots,
+                &super::owner_dir(config, owner.id),
+            )?);
+            staged.mount(roots, CA_BUNDLE_PATH, true);
+        }
+    }
+    Ok(())
+}
+
+/// Stores the values and mounts the secret files. Returns the headers that the relay adds.
+fn stage_values(
+    shared: &WorkerShared,
+    owner: Id,
+    attached: &Attachments,
+    source: SecretSource,
+    staged: &mut StagedInputs,
+) -> io::Result<Vec<Credential>> {
+    let (config, dir) = (&shared.config, dir(&shared.config, owner));
+    let mut credentials = Vec::new();
     for (n, secret) in attached.secrets.iter().enumerate() {
         SecretUse::check_name(&secret.name).map_err(io::Error::other)?;
         let value: Vec<u8> = match source {
@@ -272,32 +309,14 @@ pub(super) fn stage(
                     secret.name
                 )));
             }
-            settings.credentials.push(Credential {
+            credentials.push(Credential {
                 host: host.parse().map_err(io::Error::other)?,
                 tls: scheme == "https",
                 header,
             });
         }
     }
-    staged.env = variables(config, owner, attached)?;
-    if uses_relay(attached) {
-        let files = settings.write(&dir, prism_downloads::roots_pem)?;
-        staged.network = Some(dir);
-        super::resolver::stage_relay(&files.resolver, &options.dns_search, staged)?;
-        if let Some(roots) = files.roots {
-            let image_bundle =
-                super::images::read(shared, image, SYSTEM_CA_BUNDLE).unwrap_or_default();
-            io::Write::write_all(
-                &mut fs::File::options().append(true).open(&roots)?,
-                &image_bundle,
-            )?;
-            staged
-                .layers
-                .push(ca_bundle_layer(&roots, &super::owner_dir(config, owner))?);
-            staged.mount(roots, CA_BUNDLE_PATH, true);
-        }
-    }
-    Ok(())
+    Ok(credentials)
 }
 
 /// Builds a layer with the system CA bundle, for programs that ignore the variables. Unlike a

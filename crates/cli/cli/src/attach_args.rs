@@ -1,4 +1,4 @@
-//! Flags shared by jobs and sandboxes: image settings, network, ports, secrets, GPUs, devices and constraints.
+//! Flags shared by jobs and sandboxes: image settings, network, ports, secrets, model APIs, GPUs, devices and constraints.
 
 use std::collections::BTreeSet;
 
@@ -7,6 +7,7 @@ use prism_types::{EgressRule, MilliGpu, Name, PublishedPort};
 use serde_json::{Value, json};
 
 use crate::exit::Failure;
+use crate::model_args::ModelArgs;
 
 // Shared by `run`, `job submit` and `sandbox create`.
 #[derive(clap::Args, Debug)]
@@ -23,7 +24,7 @@ pub struct AttachArgs {
     /// Start in this absolute directory of the image
     #[arg(long, value_name = "DIR")]
     workdir: Option<String>,
-    /// Allow outbound connections to `internet`, or to host names and IP ranges with :PORT [default: none]
+    /// Allow outbound connections to `internet` or to host names and IP ranges with :PORT, or only requests such as 'GET|HEAD example.com/docs/*' [default: none]
     #[arg(long, value_delimiter = ',', value_name = "WHERE", value_parser = network)]
     network: Vec<String>,
     /// Allow connections to this workload: NAME, NAME.NAMESPACE, or * for the whole namespace; may be repeated
@@ -35,6 +36,8 @@ pub struct AttachArgs {
     /// Expose this secret as an environment variable; may be repeated
     #[arg(long, value_name = "NAME")]
     secret: Vec<String>,
+    #[command(flatten)]
+    pub models: ModelArgs,
     /// Number of GPUs, or a fraction of one such as 0.25
     #[arg(long, value_name = "N")]
     gpu: Option<MilliGpu>,
@@ -50,6 +53,13 @@ pub struct AttachArgs {
 }
 
 pub(crate) fn network(text: &str) -> Result<String, String> {
+    // The shell or a comma has split a request rule. Otherwise its method would pass as a host name.
+    const METHODS: [&str; 7] = ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"];
+    if text.split('|').all(|word| METHODS.contains(&word)) {
+        return Err(
+            "a method needs a host; put the whole rule in quotes, as in 'GET|HEAD example.com/docs/*'".to_owned(),
+        );
+    }
     if text != "none" {
         text.parse::<EgressRule>()?;
     }
@@ -81,7 +91,7 @@ fn constraint(text: &str) -> Result<Constraint, &'static str> {
 }
 
 impl AttachArgs {
-    /// Overrides the spec's fields with these flags.
+    /// Overrides the spec's fields with these flags, except those of `models`.
     ///
     /// # Errors
     /// Fails if two constraints have the same key.
@@ -159,6 +169,12 @@ mod tests {
     #[test]
     fn a_repeated_constraint_key_is_refused() {
         assert!(constrained("zone=a", "zone==b").is_err());
+    }
+
+    #[test]
+    fn a_request_rule_must_be_one_argument() {
+        assert!(network("GET|HEAD a.example/docs/*").is_ok());
+        assert!(network("GET").unwrap_err().contains("quotes"));
     }
 
     #[test]

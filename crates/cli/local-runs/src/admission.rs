@@ -45,6 +45,13 @@ impl<'a> Admission<'a> {
                 "start one with `prismd dev --bucket URL`, or upload local data with `files`",
             ));
         }
+        let mut apis = spec.attached.model_apis.iter();
+        if let Some(workload) = apis.find_map(|api| api.service()) {
+            let problem =
+                format!("model_apis: {workload} names a workload, and a local run has none");
+            return Err(LocalError::invalid(problem)
+                .next("write the server's address, or host.prism.internal for this machine"));
+        }
         if !spec.attached.services.is_empty() {
             let problem =
                 "`services` needs a server, because a local run has no workloads to reach";

@@ -34,12 +34,20 @@ use crate::handler::workload_lookup::LocatedInstance;
 use crate::middleware::idempotency::is_repeat;
 use crate::routes::jobs;
 
+/// The stored budget counts billionths of a dollar, so the view has its request form.
+fn attached_view(attached: &prism_spec::Attachments) -> serde_json::Value {
+    let mut view = serde_json::json!(attached);
+    if let Some(budget) = view.get_mut("model_budget") {
+        *budget = prism_spec::model_budget_to_wire(attached.model_budget);
+    }
+    view
+}
+
 /// A sandbox's view.
 pub fn view(state: &State, record: &InstanceRecord) -> SandboxView {
     let spec = &record.spec;
     SandboxView {
-        attached: (!prism_types::is_default(&spec.attached))
-            .then(|| serde_json::json!(spec.attached)),
+        attached: (!prism_types::is_default(&spec.attached)).then(|| attached_view(&spec.attached)),
         id: record.id,
         name: spec.name.as_ref().map(ToString::to_string),
         namespace: spec.namespace.to_string(),

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use clap::Args;
 use prism_api::agent::Json;
 use prism_api::{ApiRequest, Untyped};
-use prism_spec::{AgentSpec, Submission, parse_agent_draft};
+use prism_spec::{AgentSpec, IsolationSpec, Submission, parse_agent_draft};
 use prism_types::{Bytes, MilliCpu, Name};
 use serde_json::{Value, json};
 
@@ -94,6 +95,14 @@ impl ProgramArgs {
     pub(super) async fn upload(&self, server: &Server) -> Result<UploadedSpec, Failure> {
         let (mut spec, mut inputs, mut source) = self.read()?;
         inputs.spec.env.extend(self.env.iter().cloned());
+        let attached = &mut Arc::make_mut(&mut spec.program.instance).attached;
+        let models = &self.attached.models;
+        models.apply(attached, IsolationSpec::Sandbox, &inputs.spec.env)?;
+        if spec.program.external && !attached.model_apis.is_empty() {
+            return Err(Failure::usage(
+                "Prism starts no process for an external agent; remove --model-api",
+            ));
+        }
         let warning = super::shadowed_sdk::warning(&inputs);
         let server = upload_inputs(&mut inputs, server).await?;
         spec.set_inputs(&inputs.spec).map_err(Failure::internal)?;

@@ -11,6 +11,7 @@ use serde_json::Value;
 
 use crate::attach_args::network;
 use crate::impact::DataLossArgs;
+use crate::model_args::ModelArgs;
 use crate::verb::build::BuildStepArgs;
 
 /// Build and run a directory, and print its URL.
@@ -96,9 +97,11 @@ pub(super) struct SettingArgs {
     /// Return a setting to its default, such as build.target or resources.memory; may be repeated
     #[arg(long, value_name = "FIELD")]
     pub(super) reset: Vec<String>,
-    /// Allow outbound connections to `internet`, or to host names and IP ranges with :PORT [default: none]
+    /// Allow outbound connections to `internet` or to host names and IP ranges with :PORT, or only requests such as 'GET|HEAD example.com/docs/*' [default: none]
     #[arg(long, value_delimiter = ',', value_name = "WHERE", value_parser = network)]
     pub(super) network: Vec<String>,
+    #[command(flatten)]
+    pub(super) models: ModelArgs,
     /// Number of instances of the web process [default: 1]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     pub(super) replicas: Option<u32>,

@@ -127,6 +127,12 @@ impl<'a> SettingsPatch<'a> {
             }
         }
         self.replace_list(&["network"], &flags.network);
+        if let Some(apis) = flags.models.api_field()? {
+            self.set(&["model_apis"], apis);
+        }
+        for (name, value) in flags.models.limits.fields() {
+            self.set(&["model_budget", name], value);
+        }
         let sizes = [
             (&["replicas"][..], json!(flags.replicas)),
             (&["resources", "cpu"], json!(flags.cpu)),
@@ -237,6 +243,15 @@ mod tests {
         assert_eq!(
             after(&["-e A=1", "--reset env -e B=2"]),
             json!({"env": {"B": "2"}})
+        );
+    }
+
+    #[test]
+    fn a_model_limit_changes_alone() {
+        let first = "--model-api openai --max-model-usd 5 --max-model-rate 60";
+        assert_eq!(
+            after(&[first, "--max-model-usd none"]),
+            json!({"model_apis": [{"provider": "openai"}], "model_budget": {"calls_per_minute": 60}})
         );
     }
 

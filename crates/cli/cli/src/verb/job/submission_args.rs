@@ -354,7 +354,8 @@ impl SubmissionArgs {
             spec.timeout = Some(limit).filter(|t| t.0 > 0);
         }
         set_env(spec, &self.env);
-        self.offload.apply(spec)
+        self.offload.apply(spec)?;
+        self.attached.models.apply_to_job(spec)
     }
 
     /// Warns about input that other tools interpret differently.

@@ -319,6 +319,7 @@ fn body(
         body["timeout"] = json!("0");
     }
     args.attached.lay_over(&mut body)?;
+    args.attached.models.lay_over(&mut body)?;
     add_volumes(&args.volumes, &mut body)?;
     Ok(body)
 }

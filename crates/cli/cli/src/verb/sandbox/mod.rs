@@ -372,6 +372,19 @@ fn add_attachments(t: &mut Table, s: &SandboxView) {
             t.row([field.as_str(), &list.to_string()]);
             continue;
         }
+        if field == "model_budget" {
+            for (name, value) in list.as_object().into_iter().flatten() {
+                t.row([&format!("{field}.{name}"), &value.to_string()]);
+            }
+            continue;
+        }
+        if let Ok(apis) = typed::<Vec<prism_types::model::ModelApi>>(list) {
+            let apis = apis
+                .iter()
+                .map(|it| format!("{}={}", it.provider, it.base_url()));
+            t.row([field, &Vec::from_iter(apis).join(", ")]);
+            continue;
+        }
         if field == "start" {
             for (name, value) in list.as_object().into_iter().flatten() {
                 t.row([name.as_str(), value.as_str().unwrap_or(&value.to_string())]);

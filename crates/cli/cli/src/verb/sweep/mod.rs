@@ -140,6 +140,8 @@ pub struct SweepRunArgs {
     #[arg(long)]
     queue: bool,
     #[command(flatten)]
+    models: crate::model_args::ModelArgs,
+    #[command(flatten)]
     offload: crate::offload_args::OffloadArgs,
 }
 
@@ -260,6 +262,7 @@ fn read_sweep_file(file: &Path, server: &Server, out: &CliOutput) -> Result<Subm
 async fn submit(args: &SweepRunArgs, server: &Server, out: &CliOutput) -> CliResult {
     let mut submission = read_sweep_file(&args.file, server, out)?;
     args.offload.apply(&mut submission.spec)?;
+    args.models.apply_to_job(&mut submission.spec)?;
     crate::lints::warnings(&submission)
         .iter()
         .for_each(|warning| out.note(warning));

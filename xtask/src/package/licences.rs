@@ -12,6 +12,7 @@ use crate::repo::Repo;
 
 /// Lowercase name prefixes of licence files.
 const FILE_PREFIXES: [&str; 5] = ["license", "licence", "copying", "copyright", "notice"];
+const MODEL_PRICES: &str = "genai-prices (the prices of models)";
 
 /// Builds the licence notice. Each distinct text appears once, below the libraries that use it.
 pub fn third_party_notice(repo: &Repo) -> Result<String> {
@@ -44,6 +45,11 @@ pub fn third_party_notice(repo: &Repo) -> Result<String> {
         let names = texts.entry(library.licence_text).or_default();
         names.insert(library.name);
     }
+    // Writing to a `String` cannot fail.
+    let _ = writeln!(notice, "{MODEL_PRICES}: MIT");
+    let licence = repo.read("crates/core/model-prices/data/LICENSE")?;
+    let names = texts.entry(licence).or_default();
+    names.insert(MODEL_PRICES.to_owned());
     for (text, libraries) in texts {
         let libraries: Vec<String> = libraries.into_iter().collect();
         // Writing to a `String` cannot fail.

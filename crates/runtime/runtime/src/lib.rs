@@ -617,6 +617,12 @@ pub trait Runtime: Send + Sync + 'static {
         true
     }
 
+    /// Whether relays meter model calls and check request rules. An older supervisor starts the
+    /// relay of its own version, which would ignore the meter.
+    fn supports_metering(&self) -> bool {
+        true
+    }
+
     /// Returns the parent cgroup (v2) of all runs, if any.
     fn group(&self) -> Option<PathBuf> {
         None

@@ -22,6 +22,10 @@ pub(crate) enum StagingError {
         "this node's supervisor is too old for image settings; restart prismd while the node is idle"
     )]
     OldSupervisor,
+    #[error(
+        "this node's supervisor is too old for `model_apis` and request rules; restart prismd while the node is idle"
+    )]
+    OldRelay,
     #[error("inputs: this node has no --bucket")]
     NoBucket,
     #[error("inputs: cannot download {key} from the bucket: {error}{fix}")]

@@ -105,6 +105,10 @@ impl Runtime for ProcessRuntime {
         self.shared.supports_format_5.load(Ordering::Acquire)
     }
 
+    fn supports_metering(&self) -> bool {
+        self.shared.supports_format_5.load(Ordering::Acquire)
+    }
+
     fn supports_pausing(&self) -> bool {
         self.supports_workloads()
     }

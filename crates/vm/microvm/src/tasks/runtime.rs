@@ -187,6 +187,10 @@ impl Runtime for TaskRuntime {
         self.0.inner.supports_file_mounts()
     }
 
+    fn supports_metering(&self) -> bool {
+        self.0.inner.supports_metering()
+    }
+
     fn group(&self) -> Option<PathBuf> {
         self.0.inner.group()
     }

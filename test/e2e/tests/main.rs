@@ -51,6 +51,8 @@ mod lan;
 mod login;
 mod members;
 mod memory;
+mod model_calls;
+mod model_records;
 mod node_score;
 mod observability;
 mod operations;

@@ -1,7 +1,7 @@
 //! Tests jobs, sweeps and local runs with `isolation: microvm`.
 
 use prism_e2e::{TestEnv, until};
-use prism_test_kit::long;
+use prism_test_kit::{long, needs};
 
 use super::{microvm_script, start_server, with_busybox};
 
@@ -74,6 +74,22 @@ echo '{sweep: s, isolation: microvm, script: trial.sh, image: busybox, space: {x
 prismctl run s.yaml -o json > sweep; same "$(field best.point.x < sweep)" 3
 same "$(for n in 0 1 2; do field completed.$n.result.boot < sweep; done | sort -u | wc -l)" 3"#,
     );
+}
+
+#[test]
+#[long]
+#[needs(tun)]
+fn a_guests_model_calls_are_metered() {
+    let place = TestEnv::new();
+    place.write("mock.py", include_str!("../model_calls/mock.py"));
+    place.write("ask.py", include_str!("../model_calls/ask.py"));
+    place.bash(&microvm_script(
+        r#"MOCK_ADDRESS=127.0.0.1 /usr/bin/python3 mock.py 0 > mock.log & soon grep -q Listening mock.log
+echo open-sesame | prismctl secret set --local key
+api=openai=http://host.prism.internal:$(cut -d ' ' -f 3 mock.log)/v1,secret=key
+same "$(prismctl run --name it --isolation microvm --python none --model-api "$api" ask.py)" 200
+same "open-sesame $(prismctl calls it -o json | field items.0.input_tokens) 20" "$(< served)""#,
+    ));
 }
 
 #[test]

@@ -137,6 +137,7 @@ pub const TOOLS: &[Tool] = &[
     Tool::for_long_tier("bench_peers", "haproxy parallel sshd wrk /opt/prism-test/tools/bin/nomad").also("perl /opt/prism-test/restate"),
     Tool::for_long_tier("build_fixtures", "/opt/prism-test/builds"),
     Tool::for_long_tier("buildah", "/opt/prism-test/builders/bin/buildah"),
+    Tool::for_long_tier("coding_agent", "/opt/prism-test/coding-agent/node_modules").includes(&["node26"]),
     Tool::for_long_tier("docker26", "/opt/prism-test/docker26").includes(&["docker"]),
     Tool::for_long_tier("e2b_frameworks", "/opt/prism-test/e2b/harbor /opt/prism-test/e2b/inspect /opt/prism-test/e2b/langchain /opt/prism-test/e2b/openai /opt/prism-test/e2b/pydantic")
         .also("adduser chfn file gpasswd perl userdel usermod").includes(&["e2b", "procps"]),

@@ -1,0 +1,103 @@
+# One function for each test of model_calls.rs.
+frameworks=/opt/prism-test/agents
+mock=(--model-api openai=http://host.prism.internal:8399/v1 --python none)
+/usr/bin/python3 mock.py 8399 > mock.log 2>&1 &
+soon grep -q Listening mock.log
+
+# calls NAME EXPRESSION: prints the expression for each call, oldest first.
+calls() { prismctl calls "$1" -o json | field "$2 for call in reversed(items)"; }
+has_the_servers_tokens() { same "$(calls "$1" 'f"{call.input_tokens} {call.output_tokens}"')" "$(cut -d ' ' -f 2- served)"; }
+used() { prismctl usage -o json | field "sum(row.$1 for row in items)"; }
+ask() { prismctl sandbox exec -i box -- python3 - "$@" < ask.py 2>> refusals; }
+create_box() { prismctl sandbox create --name box --memory 256Mi "${mock[@]:0:2}" "$@"; }
+
+local_run() {
+    echo open-sesame | prismctl secret set --local openai-api-key
+    prismctl run --name it "${mock[@]}" --secret openai-api-key --keep-model-bodies --file ask.py -- \
+        'python3 ask.py; { env; cat /proc/*/environ; } | rev' > said
+    grep -qx 200 said; ends 1 grep emases said
+    same "$(cut -d ' ' -f 1 served)" open-sesame
+    has_the_servers_tokens it
+    same "$(calls it '(call.model, call.status, call.metering, call.cost_usd)')" '["gpt-4o",200,"reported",0.00022]'
+    says hello prismctl calls it --id "$(calls it call.id)"
+}
+
+stock_clients() {
+    . ./providers.sh; start_server --allow host-paths
+    for provider in openai anthropic gemini; do echo "$provider-key" | prismctl secret set "$provider-api-key"; done
+    prismctl run --name it --python "$frameworks" --memory 1Gi --model-api openai --model-api anthropic --model-api gemini stock_clients.py
+    same "$(cut -d ' ' -f 1 served | uniq -c | xargs)" '5 openai-key 2 anthropic-key 2 gemini-key'
+    has_the_servers_tokens it
+    same "$(calls it '(call.metering, call.cost_usd > 0)' | uniq)" '["reported",true]'
+}
+
+parallel_calls() {
+    # Each call uses 30 tokens.
+    start_server; create_box --max-model-tokens 300
+    same "$(ask 100 | sort | uniq -c | xargs)" '10 200 90 402'
+    same "$(wc -l < served) $(used model_calls)" '10 10'
+    prismctl model budget box --max-model-tokens 301
+    same "$(ask 3 | sort | xargs)" '200 402 402'
+}
+
+unknown_costs() {
+    start_server; create_box --max-model-usd 1
+    same "$(ask 1 hi my-model)" 402; grep -q 'model price set' refusals
+    prismctl model price set my-model --input-usd 1000 --output-usd 0
+    soon says 200 ask 1 hi my-model
+    same "$(calls box call.cost_usd | tail -n 1)" 0.01
+    same "$(ask 1 garble) $(ask)" '200 402'
+    prismctl model budget box --accept-unmetered
+    same "$(ask)" 200
+}
+
+paused_agent() {
+    start_server
+    agent deploy chat "${mock[@]}" --max-model-tokens 10 --file ask.py -- python3 chat.py
+    same "$(agent send chat/ada one --wait)" 200
+    agent send chat/ada two; soon has chat/ada state PAUSED
+    same "$(wc -l < served)" 1
+    agent resume chat/ada --max-model-tokens 1000
+    same "$(agent send chat/ada three --wait)" 200
+    same "$(calls chat/ada 'call.status == 200 and (call.turn, "think" in call.step)' | grep -v false | xargs)" '[1,true] [2,true] [3,true]'
+    has chat/ada usage.tokens 0
+}
+
+cost_objective() {
+    echo "{sweep: cheap, command: 'python3 ask.py {calls}', files: [ask.py], python: none, space: {calls: [3, 1, 2]},
+        objective: {minimize: model_usd}, model_apis: ['${mock[1]}'], resources: {cpu: 100m, memory: 64Mi}}" > cheap.yaml
+    same "$(prismctl run cheap.yaml -o json | field '[best.point.calls, best.result.model_usd]')" '[1,0.00022]'
+}
+
+server_in_cluster() {
+    start_server
+    echo '{workload: llm, command: python3 mock.py 8080, files: [mock.py], python: none, health: {tcp: 8080}}' > llm.yaml
+    prismctl workload apply llm.yaml
+    says 200 prismctl run --name it --model-api openai=http://llm:8080/v1 --python none ask.py
+    same "$(calls it '(call.server, call.output_tokens)')" '["llm:8080",20]'
+}
+
+failover() {
+    short_timeouts; start_server; servers s1 s2 s3; worker s1 w1
+    prismctl allowance set namespace:default --model-tokens 300
+    create_box --constraint node.name=w1
+    same "$(ask 4 | xargs)" '200 200 200 200'
+    crash s1; use s2; crash w1
+    start w1 --role=worker --name=w1; soon prismctl sandbox exec box -- true
+    same "$(ask 20 slow | sort | uniq -c | xargs)" '6 200 14 402'
+    same "$(wc -l < served) $(used model_calls)" '10 10'
+}
+
+coding_agent() {
+    . ./providers.sh; start_server --allow host-paths
+    echo open-sesame | prismctl secret set openai-api-key
+    echo 'echo searched-$(env | grep -c OPENAI); env; cat /proc/*/environ; grep -rsa sesame /run /tmp /etc /dev/shm ~' > command
+    codex=/opt/prism-test/coding-agent
+    echo "{job: it, model_apis: [openai], model_budget: {usd: 0.005}, python: none, resources: {memory: 1Gi},
+        environments: [$codex, /opt/prism-test/node], command: [$codex/node_modules/.bin/codex, exec, --model, gpt-5,
+        -c, analytics.enabled=false, --skip-git-repo-check, --sandbox, danger-full-access, Find the key]}" > it.yaml
+    fails "model budget" prismctl run it.yaml
+    grep -q 'searched-[0-9]' last-request; ends 1 grep -c open-sesame last-request
+    same "$(cut -d ' ' -f 1 served | uniq)" open-sesame
+    same "$(calls it call.metering | uniq | xargs)" 'reported refused'
+}

@@ -22,6 +22,7 @@ mod image_start;
 mod large_state;
 mod leaks;
 mod microvm_start;
+mod model_calls;
 mod node;
 mod placement;
 mod plane;
@@ -154,6 +155,11 @@ const BENCHES: &[Bench] = &[
         name: "microvm-start",
         about: "time to a microVM's first output, compared with bare QEMU and with a memory snapshot; memory per guest",
         run: microvm_start::run,
+    },
+    Bench {
+        name: "model-calls",
+        about: "what the meter adds to a model's first token, compared with LiteLLM's proxy; memory of 1,000 open streams",
+        run: model_calls::run,
     },
     Bench {
         name: "placement",

@@ -387,3 +387,10 @@ fn an_unknown_name_is_rejected_with_a_suggestion() {
     );
     assert_eq!(bench(&[]).status.code(), Some(2));
 }
+
+#[test]
+#[needs(root, iproute2, tun)]
+fn model_calls() {
+    let metrics = ["direct_p50_ms", "kib_per_stream"];
+    check("model-calls", &metrics, &["added_ms", "litellm_added_ms"]);
+}

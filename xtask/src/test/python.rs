@@ -22,6 +22,7 @@ const SCENARIOS: &str = "test/scenarios/on_runner.py";
 /// The directories whose Python files have complete type annotations.
 const TYPED_PYTHON: &[&str] = &[
     "bench/src/deploy",
+    "bench/src/model_calls",
     "crates/api/frontend/src/interpreter/prism_interpreter",
     "crates/cli/cli/src/verb/doctor/python_sdk.py",
     "crates/core/detect/src/serve.py",

@@ -48,6 +48,11 @@ fn an_agent_pauses_at_its_budget_and_its_calls_name_their_turns() {
 }
 
 #[test]
+fn an_agents_job_can_use_its_key_but_cannot_read_it() {
+    run("agents_job");
+}
+
+#[test]
 fn a_sweep_can_minimise_its_cost() {
     run("cost_objective");
 }

@@ -63,6 +63,17 @@ paused_agent() {
     has chat/ada usage.tokens 0
 }
 
+agents_job() {
+    start_server; echo open-sesame | prismctl secret set key
+    echo 'import json, sys, prism; prism.agent(lambda: prism.run_job(json.loads(sys.argv[1])) and "ran").run()' > jobs.py
+    with_job() {
+        agent run "$1" --model-api "${mock[1]},secret=key" --python none -- python3 jobs.py \
+            '{"job": "it", "command": ["true"], "resources": {"cpu": "100m", "memory": "32Mi"}, '"$2}"
+    }
+    says ran with_job user '"model_apis": ["'"${mock[1]}"',secret=key"]'
+    fails rights.secrets with_job reader '"secrets": ["key"]'
+}
+
 cost_objective() {
     echo "{sweep: cheap, command: 'python3 ask.py {calls}', files: [ask.py], python: none, space: {calls: [3, 1, 2]},
         objective: {minimize: model_usd}, model_apis: ['${mock[1]}'], resources: {cpu: 100m, memory: 64Mi}}" > cheap.yaml

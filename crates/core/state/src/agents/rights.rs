@@ -147,9 +147,19 @@ impl State {
         let own = self.agent_program(agent).map(|it| &it.instance.attached);
         for secret in &job.attached.secrets {
             // `rights.secrets` would also let a job print the key.
-            if !own.is_some_and(|own| own.shares_model_key(&job.attached, secret)) {
-                self.check_agent_right(agent, AgentNeed::Secret(&secret.name))?;
+            if own.is_some_and(|own| own.shares_model_key(&job.attached, secret)) {
+                continue;
             }
+            let name = &secret.name;
+            // An agent without `rights` has its owner's, but its own key must stay hidden from it.
+            let is_own_key = own.is_some_and(|own| {
+                let mut keys = own.secrets.iter();
+                keys.any(|it| it.name == *name && own.model_api_of(it).is_some())
+            });
+            if is_own_key && self.agent_rights(agent).next().is_none() {
+                return Err(lacks(agent, &format!("{name:?} in `rights.secrets`")));
+            }
+            self.check_agent_right(agent, AgentNeed::Secret(name))?;
         }
         let allowed = self.agent_host_rights(agent);
         if allowed.covers(AccessNeeds::of_job(job).rights()) {

@@ -186,6 +186,11 @@ impl Worker {
             Some(StagingPhase::Ready(staged)) => staged.add_to(&mut launch),
             _ => return Ok(launch),
         }
+        if !launch.isolation.is_isolated() && !spec.attached.model_apis.is_empty() {
+            return Err(RuntimeError::Unsupported(
+                "`model_apis` needs a sandbox, but this node cannot create one".to_owned(),
+            ));
+        }
         if !launch.isolation.is_isolated()
             && spec
                 .attached

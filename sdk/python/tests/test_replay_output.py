@@ -4,6 +4,7 @@ import io
 import logging
 import subprocess
 import sys
+import tempfile
 import threading
 import unittest
 from pathlib import Path
@@ -13,6 +14,20 @@ import prism
 from prism.agents import replay_output
 from prism.agents.history import History
 from prism.agents.replay_output import ReplayOutput, steps_ahead
+
+REPLAY = """
+import os, sys
+from prism.agents.history import History
+from prism.agents.replay_output import ReplayOutput
+output = ReplayOutput.install(History({"open_steps": [{"name": "a"}]}), {})
+print("held")
+"""
+
+
+def run_agent(program: str, shell: str = '"$@"') -> subprocess.CompletedProcess[str]:
+    """Run a program in its own process group, as Prism does. `shell` has its command in `$@`."""
+    root, command = Path(prism.__file__).parents[1], ["sh", "-c", shell, "sh", sys.executable, "-Bc", program]
+    return subprocess.run(command, cwd=root, capture_output=True, text=True, start_new_session=True)
 
 
 def history_of(*finished: str, unfinished: tuple[str, ...] = ()) -> History:
@@ -90,15 +105,35 @@ class Replay(unittest.TestCase):
         self.assertEqual(ahead, {"calls/a@2", "calls/timer:1@2", "calls/sleep@2"})
 
     def test_a_process_that_dies_during_its_replay_shows_why(self) -> None:
-        setup = """
-import os, sys
-from prism.agents.history import History
-from prism.agents.replay_output import ReplayOutput
-ReplayOutput.install(History({"open_steps": [{"name": "a"}]}), {})
-print("last words")
-"""
         for ending, error in (("os._exit(1)", ""), ("sys.exit('bad')", "bad"), ("{}[7]", "KeyError: 7")):
-            root, command = Path(prism.__file__).parents[1], [sys.executable, "-Bc", setup + ending]
-            ended = subprocess.run(command, cwd=root, capture_output=True, text=True)
-            self.assertEqual((ended.returncode, ended.stdout), (1, "last words\n"))
+            ended = run_agent(REPLAY + ending)
+            self.assertEqual((ended.returncode, ended.stdout), (1, "held\n"))
             self.assertIn(error, ended.stderr)
+
+    def test_output_that_is_redirected_stays_whole(self) -> None:
+        with tempfile.NamedTemporaryFile() as file:
+            for shell, expected in (
+                ('"$@"', ""),
+                ('"$@" | cat', "held\n"),
+                ('echo "$("$@")"', "held\n"),
+                (f'"$@" > {file.name}; cat {file.name}', "held\n"),
+            ):
+                ended = run_agent(REPLAY + "output.note_step('a')", shell)
+                self.assertEqual((ended.stdout, ended.stderr), (expected, ""), shell)
+
+    def test_a_program_may_close_its_output(self) -> None:
+        program = """
+import sys
+from prism.agents.scope import _prepare_output
+from prism.agents.session import Session
+session = Session(None)
+session.started = {"stashes": {}}
+sys.stdout.close()
+_prepare_output(session)
+"""
+        self.assertEqual(run_agent(program).stderr, "")
+
+    def test_held_output_does_not_count_as_another_thread_of_the_program(self) -> None:
+        check = "from prism.agents.interference import _has_other_threads; sys.exit(_has_other_threads())"
+        ended = run_agent(REPLAY + check)
+        self.assertEqual((ended.returncode, ended.stderr), (0, ""))

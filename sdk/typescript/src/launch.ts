@@ -3,7 +3,7 @@
 import { keepAwake } from "./activity.ts";
 import { Cancelled, StepCancelled, Stopped, UsageError } from "./errors.ts";
 import { type Entry, connect, drive } from "./program.ts";
-import { ReplayOutput } from "./replay-output.ts";
+import { ReplayOutput, isLog } from "./replay-output.ts";
 import type { Session } from "./session.ts";
 import { type ServerOptions, serverTransport, socketTransport } from "./transport.ts";
 
@@ -42,7 +42,7 @@ export async function launch(entry: Entry, options?: ExternalOptions): Promise<u
 
 function filterOutput(session: Session): void {
   const { history, started, connection } = session;
-  const output = new ReplayOutput(history, history.stepsAhead(started.stashes), [process.stdout, process.stderr]);
+  const output = new ReplayOutput(history, history.stepsAhead(started.stashes), [process.stdout, process.stderr].filter(isLog));
   session.output = output;
   connection.onNewWork = () => output.end();
   process.once("exit", () => output.end());

@@ -3,6 +3,8 @@
 // While a recorded step lies ahead, output is held. The request for such a step proves that an earlier process got
 // this far, so the held output is dropped. In every other case it is written.
 
+import { fstatSync, readFileSync, statSync } from "node:fs";
+
 import type { History } from "./history.ts";
 
 // These limits let a replay that hangs or loops show its output.
@@ -12,6 +14,19 @@ const HELD_SIZE_MAX = 1 << 20;
 const SDK_PREFIX = "prism: ";
 
 type Write = (chunk: string | Uint8Array, ...rest: unknown[]) => boolean;
+
+/** Output that is redirected to a file or to another process is data, which must stay whole. */
+export function isLog({ fd }: { fd: number }): boolean {
+  try {
+    const own = fstatSync(fd);
+    if (own.isFile()) return false;
+    // Prism gives the log's pipes to the agent's command, which leads the process group.
+    const group = /.*\) \S \d+ (\d+)/s.exec(readFileSync("/proc/self/stat", "utf8"))?.[1];
+    return [1, 2].map((number) => statSync(`/proc/${group}/fd/${number}`)).some(({ dev, ino }) => dev === own.dev && ino === own.ino);
+  } catch {
+    return true; // The leader has exited, or belongs to another user.
+  }
+}
 
 /** Filters some streams from its creation until the replay has caught up. */
 export class ReplayOutput {

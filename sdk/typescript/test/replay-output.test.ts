@@ -1,6 +1,8 @@
 import assert from "node:assert/strict";
+import { spawn } from "node:child_process";
 import { Console } from "node:console";
 import { Writable } from "node:stream";
+import { text } from "node:stream/consumers";
 import { test } from "node:test";
 
 import { History } from "../src/history.ts";
@@ -65,6 +67,13 @@ test("a replay that hangs shows its output", (context) => {
   log("stuck");
   context.mock.timers.tick(5000);
   assert.deepEqual(lines, ["stuck"]);
+});
+
+test("output that is redirected is not part of the log", async () => {
+  const program = `import { isLog } from "${import.meta.resolve("../src/replay-output.ts")}"; console.log("%s", isLog(process.stdout));`;
+  const script = '"$@"; "$@" | cat; file=$(mktemp); "$@" > "$file"; cat "$file"; rm "$file"';
+  const { stdout } = spawn("sh", ["-c", script, "sh", process.execPath, "--input-type=module", "-e", program], { detached: true });
+  assert.equal(await text(stdout), "true\nfalse\nfalse\n");
 });
 
 test("steps that no replay requests hold no output", () => {

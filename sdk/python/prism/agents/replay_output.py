@@ -9,6 +9,7 @@ from __future__ import annotations
 import atexit
 import io
 import os
+import stat
 import sys
 import threading
 import time
@@ -53,9 +54,10 @@ class ReplayOutput:
     def __init__(self, history: History, ahead: set[str], streams: Iterable[Any]) -> None:
         self._history, self._ahead = history, ahead
         self._lock, self._ended = threading.RLock(), False
+        self._on_end = threading.Event()
         self._held: list[_HeldText] = []
         self._chars = 0
-        self._timer: threading.Timer | None = None
+        self._has_watcher = False
         self._streams = list(streams)
         self._undo: list[Callable[[], None]] = []
         for stream in self._streams:
@@ -68,7 +70,7 @@ class ReplayOutput:
         # A command is part of a step, so all of its output is new.
         if "PRISM_EFFECT_KEY" in os.environ or not (ahead := steps_ahead(history, stashes)):
             return None
-        streams = set(filter(_is_standard, (sys.stdout, sys.stderr, sys.__stdout__, sys.__stderr__)))
+        streams = set(filter(_is_log, (sys.stdout, sys.stderr, sys.__stdout__, sys.__stderr__)))
         output, exit_now = cls(history, ahead, streams), os._exit
 
         def end_and_exit(status: int) -> NoReturn:
@@ -128,13 +130,12 @@ class ReplayOutput:
         with self._lock:
             self.release()
             self._ended = True
-            if self._timer:
-                self._timer.cancel()
+            self._on_end.set()
             while self._undo:
                 self._undo.pop()()
 
     def _end_in_child(self) -> None:
-        self._lock, self._held, self._timer = threading.RLock(), [], None
+        self._lock, self._held, self._on_end = threading.RLock(), [], threading.Event()
         self.end()
 
     def _replace(self, owner: Any, name: str, replacement: object) -> None:
@@ -159,31 +160,43 @@ class ReplayOutput:
                     self.end()
                 elif self._chars > _HELD_CHARS_MAX:
                     self.release()
-                elif not self._timer:
-                    self._check_after(_HOLD_SECONDS)
+                elif not self._has_watcher:
+                    self._start_watcher()
                 return len(text)
 
         return filtered
 
-    def _check_after(self, seconds: float) -> None:
-        self._timer = threading.Timer(seconds, self._release_overdue)
-        self._timer.daemon = True
+    def _start_watcher(self) -> None:
+        self._has_watcher = True
         try:
-            self._timer.start()
+            # `Interference` would take a `threading.Timer` for code of the program.
+            threading.Thread(target=self._release_overdue, name="prism-output", daemon=True).start()
         except RuntimeError:  # The interpreter is exiting, or has no thread left.
             self.end()
 
     def _release_overdue(self) -> None:
-        with self._lock:
-            self._timer = None
-            if self._held and (left := self._held[0].time + _HOLD_SECONDS - time.monotonic()) > 0:
-                self._check_after(left)
-            else:
-                self.release()
+        left = _HOLD_SECONDS
+        while not self._on_end.wait(left):
+            with self._lock:
+                left = self._held[0].time + _HOLD_SECONDS - time.monotonic() if self._held else 0
+                if left <= 0:
+                    self._has_watcher = False
+                    self.release()
+                    return
 
 
-def _is_standard(stream: object) -> bool:
-    """A program may have redirected a stream to a file, whose content must stay whole."""
+def _is_log(stream: object) -> bool:
+    """Output that is redirected to a file or to another process is data, which must stay whole."""
     with suppress(OSError, ValueError):
-        return isinstance(stream, io.TextIOWrapper) and stream.fileno() in (1, 2)
+        if isinstance(stream, io.TextIOWrapper) and stream.fileno() in (1, 2):
+            file = os.fstat(stream.fileno())
+            return not stat.S_ISREG(file.st_mode) and _is_inherited(file)
     return False
+
+
+def _is_inherited(pipe: os.stat_result) -> bool:
+    """Prism gives the log's pipes to the agent's command, which leads the process group."""
+    try:
+        return any(os.path.samestat(pipe, os.stat(f"/proc/{os.getpgrp()}/fd/{fd}")) for fd in (1, 2))
+    except OSError:  # The leader has exited, or belongs to another user.
+        return True

@@ -240,7 +240,7 @@ def hosted_root(methods: Json | None = None) -> Scope:
 
 
 def _prepare_output(session: Session) -> None:
-    if isinstance(sys.stdout, io.TextIOWrapper):
+    if isinstance(sys.stdout, io.TextIOWrapper) and not sys.stdout.closed:
         # Prism stops a waiting process with a signal, which would lose buffered output.
         sys.stdout.reconfigure(line_buffering=True)
     session.output = ReplayOutput.install(session.history, session.started["stashes"])

@@ -22,6 +22,7 @@ const PURE: &[&str] = &[
     "percent-encoding",
     "postcard",
     "proptest",
+    "regex",
     "rmp",
     "rmp-serde",
     "serde",

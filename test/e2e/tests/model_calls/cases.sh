@@ -102,7 +102,7 @@ failover() {
 coding_agent() {
     . ./providers.sh; start_server --allow host-paths
     echo open-sesame | prismctl secret set openai-api-key
-    echo 'echo searched-$(env | grep -c OPENAI); env; cat /proc/*/environ; grep -rsa sesame /run /tmp /etc /dev/shm ~' > command
+    echo 'echo searched-$(env | grep -c OPENAI); env; cat /proc/*/environ; grep -rsa sesame /run /tmp /etc /dev/shm ~' > ./command
     codex=/opt/prism-test/coding-agent
     echo "{job: it, model_apis: [openai], model_budget: {usd: 0.005}, python: none, resources: {memory: 1Gi},
         environments: [$codex, /opt/prism-test/node], command: [$codex/node_modules/.bin/codex, exec, --model, gpt-5,

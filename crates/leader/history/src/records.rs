@@ -130,6 +130,10 @@ impl Exporter {
                 RowKind::RemovedJob,
                 removed_job(*id, events, tombstone.as_ref()),
             ),
+            // A node's first event can precede its record. Its registration or removal has another.
+            Subject::Node(_) if events.revision.is_some() && events.removed.is_none() => {
+                return Ok(false);
+            }
             Subject::Node(id) => (RowKind::RemovedNode, json!({"id": id})),
             Subject::Workload(id) => (
                 RowKind::RemovedWorkload,

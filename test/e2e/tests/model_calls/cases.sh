@@ -82,7 +82,7 @@ cost_objective() {
 
 server_in_cluster() {
     start_server
-    echo '{workload: llm, command: python3 mock.py 8080, files: [mock.py], python: none, health: {tcp: 8080}}' > llm.yaml
+    echo '{workload: llm, command: python3 mock.py 8080, files: [mock.py], python: none, ports: [8080], health: {tcp: 8080}}' > llm.yaml
     prismctl workload apply llm.yaml
     says 200 prismctl run --name it --model-api openai=http://llm:8080/v1 --python none ask.py
     same "$(calls it '(call.server, call.output_tokens)')" '["llm:8080",20]'

@@ -61,9 +61,10 @@ impl TurnCalls {
     }
 
     pub(super) fn add(&mut self, page: ModelCallPage) {
-        self.lacks_node |= page.unavailable.is_some();
+        // A node that the agent has left can have some calls of a turn too.
+        let notice = page.unavailable.or(page.notice);
+        self.lacks_node |= notice.is_some();
         if self.notices.is_empty() {
-            let notice = page.unavailable.or(page.notice);
             self.notices
                 .extend(notice.as_deref().map(format::capitalize));
         }

@@ -122,12 +122,16 @@ fn a_turn_costs_the_sum_of_its_own_calls() {
 
 #[test]
 fn a_silent_node_makes_a_cost_a_lower_bound() {
-    let calls = ModelCallPage {
-        unavailable: Some("node w2 does not answer".to_owned()),
-        ..call_page(vec![call(1, Some(0.25))])
-    };
-    let html = render(vec![turn(1, "hi").into()], calls);
-    assert_order(&html, &["w2 does not answer", "at least $0.25"]);
+    let text = || Some("node w2 does not answer".to_owned());
+    for (unavailable, notice) in [(text(), None), (None, text())] {
+        let calls = ModelCallPage {
+            unavailable,
+            notice,
+            ..call_page(vec![call(1, Some(0.25))])
+        };
+        let html = render(vec![turn(1, "hi").into()], calls);
+        assert_order(&html, &["w2 does not answer", "at least $0.25"]);
+    }
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use prism_agents::{AgentChange, AgentRecord, RecordKey};
+use prism_agents::{AgentChange, AgentRecord, Record, RecordKey};
 use prism_types::{AgentId, Id, InstanceId, JobId, Name, NodeId, TimeMs};
 
 use super::record::{MeterOwner, ModelAttribution};
@@ -126,6 +126,12 @@ impl State {
                 Change::Agent(AgentStateChange::Table(AgentChange::Remove(RecordKey::Agent(
                     id,
                 )))) => self.remove_model_work(id.0, &mut out),
+                Change::Workload(WorkloadRecordChange::Put(workload)) => {
+                    self.remove_outdated_budget(workload.id.0, &mut out);
+                }
+                Change::Agent(AgentStateChange::Table(AgentChange::Put(Record::Agent(agent)))) => {
+                    self.remove_outdated_budget(agent.id.0, &mut out);
+                }
                 _ => {}
             }
         }
@@ -148,6 +154,15 @@ impl State {
             agent: None,
         };
         Some((instance.id.0, past))
+    }
+
+    /// Removes an override that a change of the spec has ended. Otherwise it would apply again if
+    /// the spec returned to its earlier budget.
+    fn remove_outdated_budget(&self, work: Id, out: &mut Vec<Change>) {
+        let changed = self.models.budgets.get(&work);
+        if changed.is_some_and(|it| it.replaces != self.spec_model_budget(work)) {
+            out.push(ModelChange::Budget(work, None).into());
+        }
     }
 
     fn remove_model_work(&self, work: Id, out: &mut Vec<Change>) {

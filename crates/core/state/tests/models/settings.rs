@@ -21,6 +21,8 @@ fn a_changed_budget_applies_until_the_specs_budget_changes() {
     assert_eq!(w.state.model_budget(work), budget);
     w.ok(apply("y", 5));
     assert_eq!(w.state.model_budget(work), tokens(5));
+    w.ok(apply("y", 10));
+    assert_eq!(w.state.model_budget(work), tokens(10));
     w.check();
 }
 

@@ -82,10 +82,7 @@ impl Control {
         };
         match request {
             // Their handlers check the placement.
-            DataRequest::Secret(..)
-            | DataRequest::SaveResults(_)
-            | DataRequest::ModelUsage(_)
-            | DataRequest::ModelCall(_) => true,
+            DataRequest::Secret(..) | DataRequest::SaveResults(_) => true,
             DataRequest::Image(owner) => {
                 jobs.contains(&JobId(*owner))
                     || state
@@ -97,7 +94,11 @@ impl Control {
                 ObjectSet::Content(scope, image, _) => may_read(scope, image.as_deref()),
                 ObjectSet::Snapshot(..) | ObjectSet::Blobs(..) => false,
             },
-            DataRequest::Blobs(..) | DataRequest::Snapshot(..) | DataRequest::Visitor(_) => false,
+            DataRequest::Blobs(..)
+            | DataRequest::Snapshot(..)
+            | DataRequest::Visitor(_)
+            | DataRequest::ModelUsage(_)
+            | DataRequest::ModelCall(_) => false,
         }
     }
 

@@ -175,3 +175,13 @@ fn a_new_leader_waits_only_briefly_for_a_missing_node() {
             .contains(&b.node)
     );
 }
+
+#[test]
+fn a_new_leader_does_not_wait_for_the_node_of_a_pool() {
+    let (Leader { mut w, .. }, _, [a, b, c]) = Leader::with_job(tokens(10));
+    let mut record = w.state.node(c.node).unwrap().record().clone();
+    record.pool = Some(name("burst"));
+    w.state.apply(&[ClusterChange::Node(record.into()).into()]);
+    let admission = CallAdmission::new(&w.state, w.now);
+    assert_eq!(admission.nodes_to_read(w.now), [a.node, b.node].into());
+}

@@ -45,13 +45,14 @@ pub(super) struct NodeCalls {
 }
 
 /// Former hosts are not recorded, so any node that was up since the work's creation may be one.
+/// Work with a model API never runs on a pool's node.
 fn sources(state: &State, works: &[MeteredWork], query: &CallQuery) -> Vec<CallSource> {
     let current = Vec::from_iter(works.iter().flat_map(|it| it.current_nodes(state)));
     let created = works.iter().map(|it| TimeMs(it.id.unix_ms())).min();
     let earliest = created.max(query.since).unwrap_or(TimeMs(0));
     let records = state.nodes().map(|node| node.record());
     records
-        .filter(|it| state.node_supports(it.id, DataFormat::Turns))
+        .filter(|it| it.pool.is_none() && state.node_supports(it.id, DataFormat::Turns))
         .filter(|it| {
             it.state != NodeState::Offline || it.since >= earliest || current.contains(&it.id)
         })

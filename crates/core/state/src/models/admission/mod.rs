@@ -55,6 +55,8 @@ impl CallAdmission {
         let nodes = state.nodes().map(|node| node.record());
         let unread_nodes = nodes
             .filter(|node| has_metered_work && state.node_supports(node.id, DataFormat::Turns))
+            // Work with a model API never runs on a pool's node.
+            .filter(|node| node.pool.is_none())
             .map(|node| (node.id, node.state != NodeState::Offline));
         Self {
             meters: BTreeMap::new(),

@@ -19,6 +19,7 @@ use crate::listing::{ListArgs, WatchArgs, show};
 use crate::output::{CliOutput, Column, Format, Table, human};
 use crate::server::{Server, now, typed};
 use crate::verb::workload::set_aside;
+use crate::verb::workload::wait::{STALL_LIMIT, TimeLimit};
 
 /// Poll interval while waiting for a node to drain.
 const DRAIN_POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -304,7 +305,7 @@ async fn drain(
     } else {
         impact.print(out);
     }
-    let mut last_progress = String::new();
+    let (mut last_progress, mut search_limit) = (String::new(), TimeLimit::start(None));
     loop {
         let n: NodeView = typed(&response)?;
         let Some(drain) = n.drain else {
@@ -312,8 +313,7 @@ async fn drain(
             return Err(Failure::failed(Fault::Output, why).with_reason(Reason::WrongState, ""));
         };
         let is_done = drain.phase == "done";
-        let left = set_aside::is_searched(drain.set_aside.as_deref(), |_| true);
-        if is_done && (detach || left?) {
+        if is_done && (detach || set_aside::is_searched(drain.set_aside.as_deref(), |_| true)?) {
             print_changed(&response, out)?;
             let advice = match impact.has_unavailable_data() {
                 true => "it still holds the data listed above;",
@@ -339,7 +339,12 @@ async fn drain(
             out.note(&progress);
             last_progress = progress;
         }
-        tokio::time::sleep(DRAIN_POLL_INTERVAL).await;
+        // Work may take any time to finish, but a search that keeps failing must not block forever.
+        if !is_done {
+            search_limit.renew();
+        }
+        let pause = tokio::time::sleep(DRAIN_POLL_INTERVAL);
+        search_limit.run(STALL_LIMIT, &last_progress, pause).await?;
         response = server.request(routes::NodeGet.at(node)).await?;
     }
 }
@@ -353,6 +358,9 @@ fn drain_progress(name: &str, drain: &DrainView, now: TimeMs) -> String {
         drain.tasks, drain.sandboxes
     );
     match (&*drain.phase, drain.deadline) {
+        ("done", _) => {
+            format!("node {name} is empty, but has not searched its old replicas for databases yet")
+        }
         ("stopping", _) => format!("{remaining}, and are being stopped"),
         (_, Some(at)) => {
             let left = human::duration(at.since(now));
@@ -636,5 +644,14 @@ mod tests {
             };
             assert!(drain_progress("n1", &drain, TimeMs(0)).contains(expected));
         }
+    }
+
+    #[test]
+    fn a_finished_drain_waits_only_for_the_search() {
+        let drain = DrainView {
+            phase: "done".to_owned(),
+            ..<DrainView as prism_api::Described>::sample()
+        };
+        assert!(drain_progress("n1", &drain, TimeMs(0)).contains("has not searched"));
     }
 }

@@ -119,11 +119,15 @@ impl Target {
             _ if method == "POST" => posted(provider, segments),
             _ => Endpoint::Other,
         };
-        if endpoint.is_metered() && query.split('&').any(|pair| is_named(pair, "model")) {
+        let has_parameter = |name| query.split('&').any(|pair| is_named(pair, name));
+        if endpoint.is_metered() && has_parameter("model") {
             return Err(RequestError::Ambiguous("model"));
         }
+        // A field mask can remove some counts from the reply, and the rest would pass for its usage.
+        let is_masked =
+            provider == ModelProvider::Gemini && endpoint.is_metered() && has_parameter("fields");
         Ok(Self {
-            endpoint,
+            endpoint: if is_masked { Endpoint::Other } else { endpoint },
             gets_key: true,
         })
     }

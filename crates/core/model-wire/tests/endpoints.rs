@@ -71,6 +71,7 @@ fn other_endpoints_are_not_meterable() {
         (Anthropic, "POST /v1/messages/batches"),
         (Gemini, "POST /v1beta/models/g:batchGenerateContent"),
         (Gemini, "GET /v1beta/models/g:generateContent"),
+        (Gemini, "POST /v1beta/models/g:generateContent?$fields=a"),
     ] {
         assert_eq!(
             target(provider, request).unwrap().endpoint,

@@ -108,6 +108,8 @@ impl Api {
         if target.endpoint.is_metered() {
             // As a form, the same bytes could name another model.
             headers.insert(header::CONTENT_TYPE, JSON);
+            // Google's servers would leave out the token counts that the mask does not name.
+            headers.remove("x-goog-fieldmask");
         }
         if let Some(key) = self.key.as_ref().filter(|_| target.gets_key) {
             headers.insert(self.key_header(), self.key_value(key)?);

@@ -35,6 +35,17 @@ fn the_key_replaces_all_of_the_programs_credentials() {
 }
 
 #[test]
+fn a_field_mask_cannot_hide_the_usage() {
+    run(async {
+        let rig = Rig::unlimited(false).await;
+        let request = post("/v1beta/models/m:generateContent", CHAT);
+        let request = with(request, "x-goog-fieldmask", "candidates");
+        let seen = rig.forward(2, request).await.1.unwrap();
+        assert!(!seen.headers().contains_key("x-goog-fieldmask"));
+    });
+}
+
+#[test]
 fn a_free_request_needs_no_hub_and_has_no_record() {
     run(async {
         let rig = Rig::new(false);

@@ -2,10 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use prism_types::is_default;
 use prism_types::model::{ModelApi, ModelProvider};
+use prism_types::{EgressRule, is_default};
 
 use crate::{Attachments, IsolationSpec, ModelApiEntry, ModelSpecError, SecretUse};
+
+/// The headers that the meter removes from a request before it adds the API's key.
+const KEY_HEADERS: [&str; 4] = ["authorization", "x-api-key", "x-goog-api-key", "api-key"];
 
 /// The variables from which clients of a provider read their settings.
 #[derive(Clone, Copy, Debug)]
@@ -39,6 +42,15 @@ impl ClientVariables {
 
 fn has_key_variable(secret: &SecretUse, provider: ModelProvider) -> bool {
     secret.env.as_deref() == Some(provider.key_variable())
+}
+
+/// Whether a secret would go to the server of `api` in a header that the meter removes.
+fn sets_key_header(secret: &SecretUse, api: &ModelApi) -> bool {
+    let server = format!("://{}", api.origin().authority());
+    let header = secret.header.as_deref().unwrap_or_default();
+    let name = header.split(':').next().unwrap_or_default();
+    secret.host.as_ref().is_some_and(|it| it.ends_with(&server))
+        && KEY_HEADERS.iter().any(|it| it.eq_ignore_ascii_case(name))
 }
 
 impl Attachments {
@@ -171,7 +183,31 @@ impl Attachments {
         }
         let mut apis = self.model_apis.iter();
         apis.try_for_each(|api| self.check_secrets_of(api))?;
+        self.check_model_rules()?;
         self.check_model_variables(env)
+    }
+
+    /// Checks that no request rule names the server of an API, because the meter would ignore it.
+    ///
+    /// # Errors
+    /// Returns the first such rule.
+    pub fn check_model_rules(&self) -> Result<(), ModelSpecError> {
+        for api in &self.model_apis {
+            let Ok(server) = api.origin().authority().parse::<EgressRule>() else {
+                continue;
+            };
+            let is_ignored = |rule: &&EgressRule| {
+                rule.has_request_pattern() && rule.to == server.to && rule.ports == server.ports
+            };
+            if let Some(rule) = self.network.iter().find(is_ignored) {
+                let provider = api.provider;
+                let message = format!(
+                    "`{rule}` names the server of the {provider} API, to which request rules do not apply; remove this rule"
+                );
+                return Err(ModelSpecError::new("network", message));
+            }
+        }
+        Ok(())
     }
 
     fn check_secrets_of(&self, api: &ModelApi) -> Result<(), ModelSpecError> {
@@ -187,6 +223,10 @@ impl Attachments {
             } else if client.keys.contains(&variable) || client.urls.contains(&variable) {
                 format!(
                     "{name} sets {variable}, which belongs to the {provider} API; remove it from `secrets`"
+                )
+            } else if sets_key_header(secret, api) {
+                format!(
+                    "{name} sets a header that Prism removes from calls to the {provider} API; name it as that API's `secret` instead"
                 )
             } else {
                 continue;

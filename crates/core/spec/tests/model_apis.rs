@@ -220,6 +220,26 @@ fn a_setting_that_would_avoid_the_meter_or_expose_the_key_is_refused() {
 }
 
 #[test]
+fn a_setting_that_the_meter_would_ignore_is_refused() {
+    for (setting, field) in [
+        (
+            "secrets: [{name: a, host: api.openai.com}]",
+            Some("secrets"),
+        ),
+        (
+            "secrets: [{name: a, host: api.openai.com, header: X-Team}]",
+            None,
+        ),
+        ("secrets: [{name: a, host: a.example}]", None),
+        ("network: ['GET api.openai.com/v1/*']", Some("network")),
+        ("network: ['GET a.example/*', 'api.openai.com:443']", None),
+    ] {
+        let error = submission(&format!("job: a\nmodel_apis: openai\n{setting}")).err();
+        assert_eq!(error.map(|it| it.field).as_deref(), field, "{setting}");
+    }
+}
+
+#[test]
 fn a_workload_whose_calls_cannot_be_metered_is_refused() {
     for (fields, field) in [
         ("kind: docker\nimage: a", "model_apis"),

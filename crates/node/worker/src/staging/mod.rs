@@ -145,9 +145,8 @@ pub(crate) fn stage(
     staged: &mut StagedInputs,
 ) -> Result<(), StagingError> {
     let config = &shared.config;
-    let has_request_rules = attached.network.iter().any(|it| it.has_request_pattern());
     let needs_meter = !attached.model_apis.is_empty();
-    if (needs_meter || has_request_rules) && !shared.runtime.supports_metering() {
+    if (needs_meter || attached.has_request_rules()) && !shared.runtime.supports_metering() {
         return Err(StagingError::OldRelay);
     }
     volumes::require_volumes_exist(shared, attached).map_err(field_error("volumes"))?;

@@ -5,4 +5,5 @@ pub(crate) mod fork;
 pub(crate) mod instance;
 pub(crate) mod instance_report;
 pub(crate) mod pause;
+mod request_rules;
 pub(crate) mod sandbox;

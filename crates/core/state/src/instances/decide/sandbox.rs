@@ -8,7 +8,7 @@ use prism_types::{
     Reason, Rejection, TimeMs,
 };
 
-use super::instance;
+use super::{instance, request_rules};
 use crate::decide::draft::ChangeBuilder;
 use crate::{
     DataFormat, INSTANCES_MAX, InstanceChange, InstanceRecord, NodeRecord, Parent, Reply, Subject,
@@ -323,9 +323,9 @@ pub(crate) fn update(
     if !is_changeable(&record) {
         return Err(wrong_state(&record, "its settings cannot be changed"));
     }
-    // A relay gets its certificate authority only at the start.
-    if network.is_some_and(|rules| rules.iter().any(EgressRule::has_request_pattern))
+    if let Some(rules) = network
         && (!record.state.is_final() || record.pause.is_some())
+        && !request_rules::apply_without_restart(&record.spec.attached, rules)
     {
         let hint = "rules with methods or paths apply only from a start, so stop it, change its rules and start it again";
         return Err(wrong_state(&record, hint));
@@ -334,7 +334,10 @@ pub(crate) fn update(
     if let Some(rules) = network {
         // Replacing a rule needs the same right as adding it.
         crate::access::decide::token::check_instance_host_access(d, spec)?;
+        request_rules::check_secrets_stay_limited(&spec.attached, rules)?;
         spec.attached.network = rules.to_vec();
+        let checked = spec.attached.check_model_rules();
+        checked.map_err(|why| Rejection::new(Reason::Invalid, why.to_string()))?;
         d.state.check_model_support(&spec.attached)?;
         crate::access::decide::token::check_instance_host_access(d, spec)?;
     }

@@ -93,7 +93,7 @@ fn create_sandbox(shell: &Shell, name: &str, flags: &str) -> Result<()> {
     let script = format!(
         "prismctl sandbox create --name {name} --memory 512Mi --network {host}:{DIRECT_PORT},{host}:{LITELLM_PORT} \
             --model-api openai=http://{host}:{METERED_PORT}/v1 {flags}
-        prismctl sandbox exec {name} -- sh -c 'cat > stream_client.py' < stream_client.py"
+        prismctl sandbox exec -i {name} -- sh -c 'cat > stream_client.py' < stream_client.py"
     );
     shell.time(&script).map(drop)
 }

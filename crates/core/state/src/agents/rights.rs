@@ -135,6 +135,17 @@ impl State {
         Ok(())
     }
 
+    /// Includes the ancestors' keys, because a sub-agent can report a secret to its parent.
+    fn is_model_key_of_lineage(&self, agent: &AgentRecord, secret: &str) -> bool {
+        let lineage = self.agent_lineage(agent);
+        let mut programs = lineage.filter_map(|member| self.agent_program(member));
+        programs.any(|program| {
+            let attached = &program.instance.attached;
+            let mut keys = attached.secrets.iter();
+            keys.any(|it| it.name == secret && attached.model_api_of(it).is_some())
+        })
+    }
+
     /// Checks a step's job. It may mount the read-only paths that the agent itself mounts, and use
     /// the keys of the agent's own model APIs for the same servers.
     ///
@@ -151,12 +162,10 @@ impl State {
                 continue;
             }
             let name = &secret.name;
-            // An agent without `rights` has its owner's, but its own key must stay hidden from it.
-            let is_own_key = own.is_some_and(|own| {
-                let mut keys = own.secrets.iter();
-                keys.any(|it| it.name == *name && own.model_api_of(it).is_some())
-            });
-            if is_own_key && self.agent_rights(agent).next().is_none() {
+            // An agent without `rights` has its owner's, but its model keys must stay hidden from it.
+            if self.is_model_key_of_lineage(agent, name)
+                && self.agent_rights(agent).next().is_none()
+            {
                 return Err(lacks(agent, &format!("{name:?} in `rights.secrets`")));
             }
             self.check_agent_right(agent, AgentNeed::Secret(name))?;

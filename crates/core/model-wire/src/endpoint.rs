@@ -21,7 +21,7 @@ const ADMINISTRATION: &[&str] = &[
     "webhooks",
 ];
 
-/// What a request asks for.
+/// The kind of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Endpoint {
     /// OpenAI's chat completions.
@@ -65,7 +65,7 @@ impl Endpoint {
 /// Where a request goes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Target {
-    /// What it asks for.
+    /// The kind of request.
     pub endpoint: Endpoint,
     /// Whether the path belongs to the API. Other paths of the same server never get the key.
     pub gets_key: bool,

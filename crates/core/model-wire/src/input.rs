@@ -23,7 +23,7 @@ const UNBOUNDED_TYPES: &[&str] = &[
     "web_search",
 ];
 
-/// What a request's values reveal about its input.
+/// The properties of a request's input that its values reveal.
 #[derive(Debug, Default)]
 pub(crate) struct InputSummary {
     /// Whether there are images, files, or tools that the server runs.

@@ -28,7 +28,7 @@ pub enum ReplyUsage {
     Unmetered(&'static str),
 }
 
-/// What the current event or document has had so far.
+/// The fields that were read from the current event or document.
 #[derive(Debug, Default)]
 struct Event {
     has_usage: bool,

@@ -21,7 +21,7 @@ pub struct BodyEdit {
     pub text: &'static str,
 }
 
-/// What the meter needs to know of a request.
+/// The properties of a request that the meter needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ModelRequest {
     /// The model, or empty if the request names none.

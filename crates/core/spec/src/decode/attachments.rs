@@ -24,7 +24,7 @@ pub(super) const NETWORK_FIELDS: &[Field] = fields! {
     /// `GET example.com/docs/*`. Private addresses need a token with `--allow private-network`.
     "network" in [AgentProcess] { type: "string or list of strings", default: "`none`", schema: text_or_short_list(limits::ATTACHED_MAX) }
     /// Outbound access: `none`, `internet`, or up to 256 host names, wildcards, addresses and CIDR ranges with an optional `:PORT` or `:FROM-TO`, and
-    /// request rules such as `GET example.com/docs/*`. Private addresses must be listed, and need a token with `--allow private-network`.
+    /// request rules such as `GET example.com/docs/*`. Private addresses need `--allow private-network`.
     "network" in [Job, Sweep, Sandbox] { type: "string or list of strings", default: "`none`", schema: text_or_short_list(limits::ATTACHED_MAX) }
     /// Lets `sandbox update` add rules to a running sandbox that started with `network: none`. Has no effect on a microVM, or on a node that cannot
     /// open `/dev/net/tun`.

@@ -46,7 +46,7 @@ impl Run {
         }
     }
 
-    /// What the providers would charge if every admitted call used its maximum.
+    /// The providers' charge if every admitted call used its maximum.
     fn exposure(&self) -> u64 {
         let of = |meter: &Meter| {
             let admitted = meter.snapshot.open.iter().filter(|it| it.is_admitted);

@@ -24,7 +24,7 @@ const ESCAPES: [(&str, &str); 5] = [
 ];
 
 crate::named_enum! {
-    /// What a step does.
+    /// The purpose of a step.
     StepRole {
         /// Sends a request to a model.
         Model = "model",
@@ -40,7 +40,7 @@ crate::named_enum! {
 /// A step's role and readable name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StepLabel {
-    /// What the step does.
+    /// The step's purpose.
     pub role: StepRole,
     /// The tool's name, `model`, or the last segment of the step's name without its suffixes.
     pub name: String,

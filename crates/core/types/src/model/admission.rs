@@ -1,4 +1,4 @@
-//! What nodes and the leader exchange to keep model calls within their limits.
+//! The messages with which nodes and the leader keep model calls within their limits.
 //!
 //! A meter's totals are cumulative, so any message may be lost, repeated or reordered.
 

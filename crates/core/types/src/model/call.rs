@@ -9,7 +9,7 @@ use super::{ModelProvider, NanoUsd, TokenCounts};
 use crate::{Id, Name, RunId, TimeMs};
 
 crate::named_enum! {
-    /// What a call asks for. The names are those of OpenTelemetry's `gen_ai.operation.name`.
+    /// The kind of a call. The names are those of OpenTelemetry's `gen_ai.operation.name`.
     ModelOperation {
         /// Chat completions, responses or messages.
         Chat = "chat",
@@ -68,7 +68,7 @@ impl FromStr for CallId {
     }
 }
 
-/// What an agent was doing when it made a call.
+/// The turn and step in which an agent made a call.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct CallContext {

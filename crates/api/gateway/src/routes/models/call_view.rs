@@ -8,7 +8,7 @@ use prism_types::model::{ModelCall, NanoUsd};
 use super::work::{MeteredWork, reads_all_kinds};
 use crate::handler::api_request::ApiRequest;
 
-/// The kind of removed work is unknown, and its namespace may since have been created anew.
+/// The kind of removed work is unknown, and its namespace may have been recreated since.
 fn may_read_removed(state: &State, request: &ApiRequest, call: &ModelCall) -> bool {
     let is_unlimited = request.visibility().allowed.is_none();
     let namespace = state.namespace(&call.namespace);

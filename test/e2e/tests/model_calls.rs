@@ -38,6 +38,11 @@ fn a_hundred_parallel_calls_stop_at_the_budget() {
 }
 
 #[test]
+fn a_call_gets_the_servers_token_counts_after_its_program_disconnects() {
+    run("early_disconnect");
+}
+
+#[test]
 fn a_cost_limit_refuses_calls_whose_cost_is_unknown() {
     run("unknown_costs");
 }
@@ -60,6 +65,32 @@ fn a_sweep_can_minimise_its_cost() {
 #[test]
 fn calls_to_a_workload_are_metered() {
     run("server_in_cluster");
+}
+
+#[test]
+fn only_the_meter_reaches_a_workload_that_serves_an_api() {
+    run_as(AS_USER, "server_only_through_the_meter");
+}
+
+#[test]
+fn a_limit_is_refused_if_a_server_without_a_key_is_granted_too() {
+    run("server_that_is_granted_too");
+}
+
+#[test]
+fn a_call_to_a_server_that_is_down_is_recorded() {
+    run("server_that_is_down");
+}
+
+#[test]
+fn a_sandbox_reports_how_its_compatible_server_is_reached() {
+    run("other_clients");
+}
+
+#[test]
+#[needs(openssl)]
+fn calls_through_the_nodes_egress_proxy_are_metered() {
+    run("egress_proxy");
 }
 
 #[test]

@@ -31,6 +31,7 @@ const TYPED_PYTHON: &[&str] = &[
     "test/e2e/tests/builds/describe.py",
     "test/e2e/tests/builds/site_client.py",
     "test/e2e/tests/builds/starters",
+    "test/e2e/tests/model_calls/proxy.py",
     "test/e2e/tests/services",
     "test/e2e/tools",
     "test/released",

@@ -145,7 +145,7 @@ impl ModelArgs {
     /// Also fails for a limit without an API.
     pub fn apply_to_job(&self, spec: &mut JobSpec) -> Result<(), Failure> {
         self.apply(&mut spec.attached.0, spec.isolation, &spec.env)?;
-        spec.attached.check_model_budget().map_err(conflict)
+        spec.attached.check_model_budget(false).map_err(conflict)
     }
 }
 

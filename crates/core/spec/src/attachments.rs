@@ -92,7 +92,7 @@ impl Attachments {
 
     /// Whether it has placement rules, service grants or start settings, which can rule out nodes.
     pub fn restricts_nodes(&self) -> bool {
-        self.has_placement_rules() || !self.services.is_empty() || !is_default(&self.start)
+        self.has_placement_rules() || self.uses_services() || !is_default(&self.start)
     }
 
     /// Whether it sets any rule for where its work runs.

@@ -29,6 +29,7 @@ pub mod internals;
 mod job;
 pub mod limits;
 mod lines;
+mod model_access;
 mod model_apis;
 mod model_entry;
 mod no_break_space;

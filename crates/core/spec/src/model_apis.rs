@@ -1,14 +1,11 @@
-//! Connects `model_apis` with the secrets, services and variables of the same spec.
+//! Connects `model_apis` with the secrets, request rules and variables of the same spec.
 
 use std::collections::BTreeMap;
 
 use prism_types::model::{ModelApi, ModelProvider};
-use prism_types::{EgressRule, is_default};
+use prism_types::{Destination, EgressRule, is_default};
 
 use crate::{Attachments, IsolationSpec, ModelApiEntry, ModelSpecError, SecretUse};
-
-/// The headers that the meter removes from a request before it adds the API's key.
-const KEY_HEADERS: [&str; 4] = ["authorization", "x-api-key", "x-goog-api-key", "api-key"];
 
 /// The variables from which clients of a provider read their settings.
 #[derive(Clone, Copy, Debug)]
@@ -44,13 +41,29 @@ fn has_key_variable(secret: &SecretUse, provider: ModelProvider) -> bool {
     secret.env.as_deref() == Some(provider.key_variable())
 }
 
-/// Whether a secret would go to the server of `api` in a header that the meter removes.
-fn sets_key_header(secret: &SecretUse, api: &ModelApi) -> bool {
-    let server = format!("://{}", api.origin().authority());
+/// Whether a rule covers the server of `api`: exactly, with a wildcard or with an address range.
+fn covers_server(rule: &EgressRule, api: &ModelApi) -> bool {
+    let origin = api.origin();
+    let server = origin.authority().parse::<EgressRule>().map(|it| it.to);
+    rule.has_port(origin.port)
+        && match (&rule.to, &server) {
+            (Destination::Range(range), Ok(Destination::Range(server))) => range.overlaps(server),
+            _ => rule.has_name(&origin.host),
+        }
+}
+
+fn sets_key_header(secret: &SecretUse) -> bool {
     let header = secret.header.as_deref().unwrap_or_default();
     let name = header.split(':').next().unwrap_or_default();
-    secret.host.as_ref().is_some_and(|it| it.ends_with(&server))
-        && KEY_HEADERS.iter().any(|it| it.eq_ignore_ascii_case(name))
+    let mut headers = ModelProvider::KEY_HEADERS.iter();
+    headers.any(|it| it.eq_ignore_ascii_case(name))
+}
+
+impl SecretUse {
+    /// The hosts and port that receive the secret.
+    pub(crate) fn host_rule(&self) -> Option<EgressRule> {
+        self.host.as_ref()?.split_once("://")?.1.parse().ok()
+    }
 }
 
 impl Attachments {
@@ -85,7 +98,7 @@ impl Attachments {
         })
     }
 
-    /// Replaces the APIs and their keys, and adds the `services` that they need.
+    /// Replaces the APIs and their keys.
     ///
     /// # Errors
     /// Fails if a provider is listed twice, or `secrets` conflicts with a key.
@@ -113,11 +126,6 @@ impl Attachments {
                 env: Some(provider.key_variable().to_owned()),
                 ..SecretUse::default()
             }));
-            if let Some(grant) = api.service()
-                && let Err(at) = self.services.binary_search(&grant)
-            {
-                self.services.insert(at, grant);
-            }
             self.model_apis.push(api);
         }
         Ok(())
@@ -187,22 +195,18 @@ impl Attachments {
         self.check_model_variables(env)
     }
 
-    /// Checks that no request rule names the server of an API, because the meter would ignore it.
+    /// Checks that no request rule covers the server of an API, because the meter would ignore it.
     ///
     /// # Errors
     /// Returns the first such rule.
     pub fn check_model_rules(&self) -> Result<(), ModelSpecError> {
         for api in &self.model_apis {
-            let Ok(server) = api.origin().authority().parse::<EgressRule>() else {
-                continue;
-            };
-            let is_ignored = |rule: &&EgressRule| {
-                rule.has_request_pattern() && rule.to == server.to && rule.ports == server.ports
-            };
+            let is_ignored =
+                |rule: &&EgressRule| rule.has_request_pattern() && covers_server(rule, api);
             if let Some(rule) = self.network.iter().find(is_ignored) {
                 let provider = api.provider;
                 let message = format!(
-                    "`{rule}` names the server of the {provider} API, to which request rules do not apply; remove this rule"
+                    "`{rule}` covers the server of the {provider} API, to which request rules do not apply; limit this rule to other hosts"
                 );
                 return Err(ModelSpecError::new("network", message));
             }
@@ -216,6 +220,7 @@ impl Attachments {
         let others = self.secrets.iter();
         for secret in others.filter(|it| self.model_api_of(it).is_none()) {
             let (name, variable) = (&secret.name, secret.env.as_deref().unwrap_or_default());
+            let is_for_server = secret.host_rule().is_some_and(|it| covers_server(&it, api));
             let message = if Some(name) == key && secret.host.is_none() {
                 format!(
                     "{name} is the key of the {provider} API, and must stay outside the sandbox; remove it from `secrets`"
@@ -224,9 +229,13 @@ impl Attachments {
                 format!(
                     "{name} sets {variable}, which belongs to the {provider} API; remove it from `secrets`"
                 )
-            } else if sets_key_header(secret, api) {
+            } else if is_for_server && sets_key_header(secret) {
                 format!(
-                    "{name} sets a header that Prism removes from calls to the {provider} API; name it as that API's `secret` instead"
+                    "{name} sets a header that Prism removes from calls to the {provider} API; name it as that API's `secret`, or limit its `host` to other servers"
+                )
+            } else if is_for_server && api.service().is_some() {
+                format!(
+                    "{name} would go to the workload that serves the {provider} API, which gets only its key; remove it from `secrets`"
                 )
             } else {
                 continue;
@@ -267,11 +276,16 @@ impl Attachments {
         Ok(())
     }
 
-    /// Checks that a budget has calls to limit. An agent needs no such check, because its jobs may call.
+    /// Checks that a budget has calls to limit, and can hold. An agent needs no API, because its
+    /// jobs may call.
     ///
     /// # Errors
-    /// Fails for `model_budget` without `model_apis`.
-    pub fn check_model_budget(&self) -> Result<(), ModelSpecError> {
+    /// Fails for `model_budget` without `model_apis`, or as [`Self::check_meter_is_unavoidable`].
+    pub fn check_model_budget(&self, is_workload: bool) -> Result<(), ModelSpecError> {
+        if self.model_budget.cost.is_some() || self.model_budget.tokens.is_some() {
+            // The leader knows which servers are published, and checks that for each call.
+            self.check_meter_is_unavoidable(is_workload, &|_| false)?;
+        }
         match self.model_apis.is_empty() && !is_default(&self.model_budget) {
             true => Err(ModelSpecError::new(
                 "model_budget",

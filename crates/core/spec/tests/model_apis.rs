@@ -61,10 +61,66 @@ fn two_apis_can_share_a_key() {
 }
 
 #[test]
-fn a_workload_in_the_url_is_granted() {
+fn a_workload_in_the_url_is_granted_only_to_the_meter() {
     let apis = "model_apis: ['openai=http://llm:1', 'gemini=http://a.team.prism.internal']";
-    let services = attached(&format!("{apis}\nservices: [llm, db]")).services;
-    assert_eq!(services, ["a.team", "db", "llm"]);
+    let attached = attached(apis);
+    assert!(attached.services.is_empty() && attached.uses_services());
+    assert_eq!(Vec::from_iter(attached.model_services()), ["llm", "a.team"]);
+}
+
+#[test]
+fn replacing_an_api_leaves_no_access_to_its_workload() {
+    let mut attached = attached("model_apis: openai=http://llm:1");
+    let other = "openai".parse().unwrap();
+    attached.set_model_apis(vec![other]).unwrap();
+    assert!(!attached.uses_services());
+}
+
+#[test]
+fn a_budget_is_refused_if_a_server_without_a_key_can_be_reached_directly() {
+    for (api, setting, is_refused) in [
+        ("https://a.example", "network: internet", true),
+        ("https://a.example", "network: ['*.b.example']", true),
+        ("https://a.example", "network: [b.example]", false),
+        ("https://a.example,secret=k", "network: internet", false),
+        ("http://host.prism.internal:1", "network: internet", false),
+        ("http://llm", "services: [llm]", true),
+        ("http://llm.team.prism.internal", "services: ['*']", true),
+        ("http://llm", "services: [db]\nnetwork: internet", false),
+    ] {
+        let error = |budget: &str| {
+            let fields = format!("model_apis: ['openai={api}']\nmodel_budget: {{{budget}: 1}}");
+            submission(&format!("job: a\n{fields}\n{setting}")).err()
+        };
+        for budget in ["usd", "tokens"] {
+            let expected = is_refused.then(|| "model_apis".to_owned());
+            assert_eq!(
+                error(budget).map(|it| it.field),
+                expected,
+                "{api} {setting}"
+            );
+        }
+        assert!(error("calls_per_minute").is_none());
+    }
+}
+
+#[test]
+fn a_workloads_budget_needs_a_key_for_a_server_in_the_cluster() {
+    for (key, is_accepted) in [("", false), (",secret=k", true)] {
+        let api = format!("model_apis: 'openai=http://llm{key}'");
+        let text = format!("workload: a\nimage: a\n{api}\nmodel_budget: {{usd: 1}}");
+        let parsed = parse_workload_file("a.yaml", text.as_bytes());
+        assert_eq!(parsed.is_ok(), is_accepted, "{key}");
+    }
+}
+
+#[test]
+fn network_rules_can_lead_to_a_published_server() {
+    for (network, is_avoidable) in [("", false), ("network: internet", true)] {
+        let attached = attached(&format!("model_apis: openai=http://llm\n{network}"));
+        let checked = attached.check_meter_is_unavoidable(false, &|name| name == "llm");
+        assert_eq!(checked.is_err(), is_avoidable, "{network}");
+    }
 }
 
 #[test]
@@ -232,6 +288,12 @@ fn a_setting_that_the_meter_would_ignore_is_refused() {
         ),
         ("secrets: [{name: a, host: a.example}]", None),
         ("network: ['GET api.openai.com/v1/*']", Some("network")),
+        ("network: ['GET *.openai.com/*']", Some("network")),
+        ("network: ['GET *.openai.com:8443/*']", None),
+        (
+            "secrets: [{name: a, host: '*.openai.com'}]",
+            Some("secrets"),
+        ),
         ("network: ['GET a.example/*', 'api.openai.com:443']", None),
     ] {
         let error = submission(&format!("job: a\nmodel_apis: openai\n{setting}")).err();

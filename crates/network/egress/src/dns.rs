@@ -73,7 +73,7 @@ async fn answer(relay: &Relay, bytes: &[u8]) -> Option<Vec<u8>> {
         // Another resolver could return an unrelated host, or an NXDOMAIN that clients cache.
         Err(RCODE::ServerFailure)
     } else if !is_valid_name || !policy.may_look_up(&name) {
-        policy.record_denial(name.clone());
+        policy.record_denial(describe_denial(relay, &name));
         Err(RCODE::NameError)
     } else if matches!(question.qtype, QTYPE::TYPE(TYPE::A | TYPE::AAAA)) {
         look_up(relay, &name, &sanitized).await
@@ -106,13 +106,23 @@ async fn answer(relay: &Relay, bytes: &[u8]) -> Option<Vec<u8>> {
     reply.build_bytes_vec_compressed().ok()
 }
 
+/// Allowing a provider's own host would not help a client that ignores the URL of its API.
+fn describe_denial(relay: &Relay, name: &str) -> String {
+    match relay.policy.models.replaced_provider(name) {
+        Some(provider) => {
+            format!("{name} (give the program's {provider} client the URL in `model_apis`)")
+        }
+        None => name.to_owned(),
+    }
+}
+
 /// Answers with the address that leads to the relay, provided that the service exists.
 async fn look_up_model_service(
     relay: &Relay,
     name: &str,
     address: IpAddr,
 ) -> Result<Vec<IpAddr>, RCODE> {
-    let found = relay.model_services.look_up(&relay.inside, name).await;
+    let found = relay.model_services.look_up(name).await;
     if found == Err(RCODE::NameError) {
         let denial = format!("{name} (no workload of this name is reachable)");
         relay.policy.record_denial(denial);

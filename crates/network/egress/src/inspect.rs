@@ -15,7 +15,7 @@ use crate::{http, tcp, upstream};
 /// Maximum number of bytes to buffer while detecting the protocol.
 const SNIFF_BYTES_MAX: usize = 64 << 10;
 
-const SNIFF_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(5);
+pub(crate) const SNIFF_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(5);
 
 #[derive(Debug, PartialEq)]
 enum Protocol {
@@ -27,7 +27,7 @@ enum Protocol {
 }
 
 /// Matches every TLS record type, because servers skip some before the `ClientHello`.
-fn is_tls_record(first: u8) -> bool {
+pub(crate) fn is_tls_record(first: u8) -> bool {
     (20..=24).contains(&first)
 }
 

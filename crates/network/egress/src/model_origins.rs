@@ -3,6 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use prism_meter::MeterSettings;
+use prism_types::model::{ModelOrigin, ModelProvider};
 use prism_types::{HOST_NAMES, service_net};
 
 /// The relay's DNS gives model services consecutive addresses from here, which are routed to the
@@ -21,6 +22,7 @@ struct Origin {
     host: OriginHost,
     port: u16,
     is_tls: bool,
+    has_key: bool,
 }
 
 /// The origins in the order of [`MeterSettings::apis`], so an index identifies an API.
@@ -29,6 +31,8 @@ pub(crate) struct ModelOrigins {
     origins: Vec<Origin>,
     /// `.NAMESPACE.prism.internal`, which a service in the run's own namespace may omit.
     own_domain: String,
+    /// The providers' own hosts, for the APIs that have another server.
+    replaced: Vec<(String, ModelProvider)>,
 }
 
 /// Treats both loopback addresses as one, because the relay falls back from one to the other.
@@ -56,9 +60,16 @@ impl ModelOrigins {
                 },
                 port: origin.port,
                 is_tls: origin.is_tls,
+                has_key: metered.key.is_some(),
             }
         });
+        let replaced = settings.apis.iter().filter_map(|metered| {
+            let provider = metered.api.url.as_ref().and(Some(metered.api.provider))?;
+            let own = provider.default_url().parse::<ModelOrigin>().ok()?;
+            Some((own.host, provider))
+        });
         Self {
+            replaced: replaced.collect(),
             origins: origins.collect(),
             own_domain: format!(".{}.{}", settings.namespace, service_net::DOMAIN),
         }
@@ -74,6 +85,12 @@ impl ModelOrigins {
         self.origins
             .iter()
             .any(|origin| matches!(&origin.host, OriginHost::Name(own) if own == name))
+    }
+
+    /// The provider whose own host is `name`, if the run's API for it has another server.
+    pub(crate) fn replaced_provider(&self, name: &str) -> Option<ModelProvider> {
+        let (_, provider) = self.replaced.iter().find(|(host, _)| host == name)?;
+        Some(*provider)
     }
 
     /// The DNS names of the origins on a port.
@@ -95,9 +112,27 @@ impl ModelOrigins {
         self.origins[api].is_tls
     }
 
-    /// Whether an origin is an address or a service, and so shares its port with no other host.
+    /// Whether no other host may be reached at an origin's address and port. A server that needs
+    /// no key could answer calls under any name.
     pub(crate) fn owns_address(&self, api: usize) -> bool {
-        !matches!(self.origins[api].host, OriginHost::Name(_))
+        let origin = &self.origins[api];
+        !origin.has_key || !matches!(origin.host, OriginHost::Name(_))
+    }
+
+    /// Whether `name` is the host of an API without a key on this port.
+    pub(crate) fn is_keyless_name(&self, name: &str, port: u16) -> bool {
+        self.on_port(port).any(|(_, origin)| {
+            !origin.has_key && matches!(&origin.host, OriginHost::Name(own) if own == name)
+        })
+    }
+
+    /// The addresses of the APIs without a key on this port, if their URLs have no DNS name.
+    pub(crate) fn keyless_addresses(&self, port: u16) -> impl Iterator<Item = IpAddr> {
+        self.on_port(port)
+            .filter_map(|(_, origin)| match origin.host {
+                OriginHost::Address(address) if !origin.has_key => Some(address),
+                _ => None,
+            })
     }
 
     /// The APIs at a destination, given the names that resolved to it.

@@ -1,5 +1,5 @@
-//! Connects to a model server that is a workload in the cluster. The relay does so from inside the
-//! run's namespace, so the service network applies the run's own grants.
+//! Connects to a model server that is a workload in the cluster. Metered calls leave from the
+//! meter's namespace. The server's other ports are reached from the run's, with its own grants.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -13,27 +13,34 @@ use tokio::time::timeout;
 
 use crate::name_servers;
 use crate::namespace::SocketFactory;
+use crate::policy::Route;
 
 /// The lifetime of the gateway's own answers.
 const TTL: Duration = Duration::from_secs(5);
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The real addresses of model services. A burst of connections shares one lookup.
-#[derive(Default)]
-pub(crate) struct ModelServices(Mutex<HashMap<String, (Instant, IpAddr)>>);
+pub(crate) struct ModelServices {
+    meter_network: Option<SocketFactory>,
+    known: Mutex<HashMap<String, (Instant, IpAddr)>>,
+}
 
 impl ModelServices {
-    pub(crate) async fn look_up(
-        &self,
-        inside: &SocketFactory,
-        name: &str,
-    ) -> Result<IpAddr, RCODE> {
+    pub(crate) fn new(meter_network: Option<SocketFactory>) -> Self {
+        Self {
+            meter_network,
+            known: Mutex::default(),
+        }
+    }
+
+    pub(crate) async fn look_up(&self, name: &str) -> Result<IpAddr, RCODE> {
+        let meter_network = self.meter_network.as_ref().ok_or(RCODE::NameError)?;
         let lookup = async {
-            let mut known = self.0.lock().await;
+            let mut known = self.known.lock().await;
             if let Some((_, address)) = known.get(name).filter(|(at, _)| at.elapsed() < TTL) {
                 return Ok(*address);
             }
-            let address = ask_gateway(inside, name).await?;
+            let address = ask_gateway(meter_network, name).await?;
             known.insert(name.to_owned(), (Instant::now(), address));
             Ok(address)
         };
@@ -46,18 +53,19 @@ impl ModelServices {
         &self,
         inside: &SocketFactory,
         name: &str,
-        port: u16,
+        route: &Route,
     ) -> Option<TcpStream> {
-        let address = self.look_up(inside, name).await.ok()?;
-        let socket = inside.create(TcpSocket::new_v4).await?;
-        socket.connect((address, port).into()).await.ok()
+        let address = self.look_up(name).await.ok()?;
+        let source = match route.apis.is_empty() {
+            true => inside,
+            false => self.meter_network.as_ref()?,
+        };
+        let socket = source.create(TcpSocket::new_v4).await?;
+        socket.connect((address, route.to.port()).into()).await.ok()
     }
 }
 
-async fn ask_gateway(inside: &SocketFactory, name: &str) -> Result<IpAddr, RCODE> {
-    if inside.member.is_none() {
-        return Err(RCODE::NameError);
-    }
+async fn ask_gateway(member: &SocketFactory, name: &str) -> Result<IpAddr, RCODE> {
     let mut query = Packet::new_query(0);
     query.questions.push(Question::new(
         Name::new_unchecked(name),
@@ -66,7 +74,7 @@ async fn ask_gateway(inside: &SocketFactory, name: &str) -> Result<IpAddr, RCODE
         false,
     ));
     let query = query.build_bytes_vec().map_err(|_| RCODE::NameError)?;
-    let reply = name_servers::ask_gateway(inside, &query).await;
+    let reply = name_servers::ask_gateway(member, &query).await;
     prism_dns::addresses(&reply.ok_or(RCODE::ServerFailure)?)?
         .into_iter()
         .find(|found| matches!(found, IpAddr::V4(address) if service_net::contains(*address)))

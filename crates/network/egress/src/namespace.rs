@@ -62,7 +62,7 @@ type NamespaceJob = Box<dyn FnOnce() + Send>;
 /// Creates sockets on a thread that lives in the namespace.
 pub(crate) struct SocketFactory {
     jobs: mpsc::Sender<NamespaceJob>,
-    /// The run's address on the service network.
+    /// The namespace's address on the service network.
     pub member: Option<Ipv4Addr>,
 }
 
@@ -72,21 +72,30 @@ pub(crate) fn enter(
     namespace: OwnedFd,
     queue_length: Option<u32>,
 ) -> io::Result<(SocketFactory, File, Vec<TcpListener>)> {
-    let ((ready_tx, ready_rx), (jobs, queue)) = (mpsc::channel(), mpsc::channel::<NamespaceJob>());
-    std::thread::Builder::new().spawn(move || {
-        let ready =
-            set_up(&namespace, queue_length).map(|parts| (parts, prism_runtime::member_address()));
-        // The relay may have stopped waiting.
-        let _ = ready_tx.send(ready);
-        for job in queue {
-            job();
-        }
-    })?;
-    let ((device, listeners), member) = ready_rx.recv().map_err(io::Error::other)??;
-    Ok((SocketFactory { jobs, member }, device, listeners))
+    let (sockets, (device, listeners)) =
+        SocketFactory::start(move || set_up(&namespace, queue_length))?;
+    Ok((sockets, device, listeners))
 }
 
 impl SocketFactory {
+    /// Starts the thread, and waits until `enter` has moved it into its namespace.
+    pub(crate) fn start<T: Send + 'static>(
+        enter: impl FnOnce() -> io::Result<T> + Send + 'static,
+    ) -> io::Result<(Self, T)> {
+        let (ready_tx, ready_rx) = mpsc::channel();
+        let (jobs, queue) = mpsc::channel::<NamespaceJob>();
+        std::thread::Builder::new().spawn(move || {
+            let ready = enter().map(|parts| (parts, prism_runtime::member_address()));
+            // The relay may have stopped waiting.
+            let _ = ready_tx.send(ready);
+            for job in queue {
+                job();
+            }
+        })?;
+        let (parts, member) = ready_rx.recv().map_err(io::Error::other)??;
+        Ok((Self { jobs, member }, parts))
+    }
+
     /// Runs `socket` in the namespace.
     pub(crate) async fn create<T: Send + 'static>(
         &self,

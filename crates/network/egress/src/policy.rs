@@ -190,7 +190,9 @@ impl Policy {
     pub(crate) fn guarded_candidates(&self, requested: SocketAddr) -> Vec<String> {
         let (rules, port) = (self.rules(), requested.port());
         let names = self.models.names(port).chain(rules.filtered_names(port));
-        let names = Vec::from_iter(names.filter(|it| !self.may_proxy(it)).map(str::to_owned));
+        let is_needed =
+            |name: &&str| !self.may_proxy(name) || self.models.is_keyless_name(name, port);
+        let names = Vec::from_iter(names.filter(is_needed).map(str::to_owned));
         let known = self.resolved_names(requested.ip());
         match known.iter().any(|name| names.contains(name)) {
             true => Vec::new(),
@@ -276,12 +278,30 @@ impl Policy {
 
     /// Returns the route to a destination, or `None` if the rules deny it.
     pub(crate) fn route(&self, requested: SocketAddr) -> Option<Route> {
-        self.route_with(requested, None)
+        self.unless_around_meter(self.route_with(requested, None)?)
     }
 
     /// As [`Self::route`], but the service proxy's listeners can count as public.
     pub(crate) fn route_tcp(&self, requested: SocketAddr) -> Option<Route> {
-        self.route_with(requested, self.settings.ingress.as_ref())
+        self.unless_around_meter(self.route_with(requested, self.settings.ingress.as_ref())?)
+    }
+
+    /// Denies a route that reaches a model server without a key, although it names no API: another
+    /// name behind the egress proxy, or another address of the node that the server runs on.
+    fn unless_around_meter(&self, route: Route) -> Option<Route> {
+        let (address, port) = (route.to.ip(), route.to.port());
+        let is_at_name = || {
+            let names = self.resolved_names(address);
+            names.iter().any(|it| self.models.is_keyless_name(it, port))
+        };
+        let is_node = |it: IpAddr| it.is_loopback() || it.is_unspecified() || is_local(it);
+        let is_on_node = || self.models.keyless_addresses(port).any(is_node) && is_node(address);
+        if route.apis.is_empty() && (is_at_name() || is_on_node()) {
+            let to = route.to;
+            self.record_denial(format!("{to} (a model API is reachable only by its URL)"));
+            return None;
+        }
+        Some(route)
     }
 
     fn route_with(&self, requested: SocketAddr, ingress: Option<&IngressAccess>) -> Option<Route> {

@@ -28,7 +28,7 @@ use crate::model_services::ModelServices;
 use crate::namespace::{self, MTU, SocketFactory};
 use crate::packet::{self, Device};
 use crate::policy::Policy;
-use crate::{Settings, settings, tcp, udp};
+use crate::{Settings, meter_network, settings, tcp, udp};
 
 /// How long to wait for the sandbox's init to connect.
 const ACCEPT_TIMEOUT: Duration = Duration::from_secs(60);
@@ -161,6 +161,8 @@ async fn start(dir: &Path, run: &str, namespace: OwnedFd) -> BoxedResult<(Rc<Rel
         Some(meter) => Some(Meter::start(meter.clone(), RunId::new(run)?)),
         None => None,
     };
+    let meter_network = settings.meter_link.clone().map(meter_network::join);
+    let model_services = ModelServices::new(meter_network.transpose()?);
     let policy = Policy::new(settings, settings::refusals_file(dir, run));
     let relay = Rc::new(Relay {
         inside,
@@ -168,7 +170,7 @@ async fn start(dir: &Path, run: &str, namespace: OwnedFd) -> BoxedResult<(Rc<Rel
         device: Device(watch(device)?),
         authority,
         meter,
-        model_services: ModelServices::default(),
+        model_services,
         guarded_hosts: GuardedHosts::default(),
         policy,
         listeners: listeners

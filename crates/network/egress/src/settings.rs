@@ -16,6 +16,8 @@ const FILE: &str = "settings.json";
 /// File with the host's root certificates, used to verify the servers that receive credentials.
 pub(crate) const ROOTS: &str = "roots.pem";
 pub(crate) const KEY: &str = "authority.key";
+/// The authority's certificate, followed by the other roots that the sandbox trusts.
+const TRUSTED: &str = "trusted.pem";
 
 /// The network rules that a relay enforces.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -39,6 +41,9 @@ pub struct Settings {
     /// The model APIs, whose origins are implicitly allowed and reached only through the meter.
     #[serde(default)]
     pub meter: Option<prism_meter::MeterSettings>,
+    /// The meter's own membership of the service network, if an API's server is a workload.
+    #[serde(default)]
+    pub meter_link: Option<prism_runtime::ServiceLink>,
 }
 
 /// A header to inject into the requests to one host.
@@ -70,16 +75,7 @@ pub struct GuestFiles {
 impl Settings {
     /// Writes the settings to `dir`. `roots` returns the host's root certificates as PEM.
     pub fn write(&self, dir: &Path, roots: impl FnOnce() -> String) -> io::Result<GuestFiles> {
-        // Replace files by renaming, so that a run started before a restart keeps its version.
-        let put = |name: &str, text: &str| {
-            let path = dir.join(name);
-            AtomicWrite::new(&path)
-                .via(dir.join("new"))
-                .exact_mode(0o644)
-                .durability(Durability::None)
-                .write(text.as_bytes())
-                .map(|()| path)
-        };
+        let put = |name: &str, text: &str| replace(dir, name, text);
         put(FILE, &serde_json::to_string(self)?)?;
         let mut files = GuestFiles {
             resolver: put(
@@ -93,7 +89,7 @@ impl Settings {
                 (authority::generate().map_err(io::Error::other)?, roots());
             put(KEY, &key)?;
             put(ROOTS, &roots)?;
-            files.roots = Some(put("trusted.pem", &(certificate + &roots))?);
+            files.roots = Some(put(TRUSTED, &(certificate + &roots))?);
         }
         Ok(files)
     }
@@ -109,6 +105,28 @@ impl Settings {
     pub(crate) fn read(dir: &Path) -> io::Result<Self> {
         Ok(serde_json::from_slice(&fs::read(dir.join(FILE))?)?)
     }
+}
+
+/// Replaces a file by renaming, so that a run started before a restart keeps its version.
+fn replace(dir: &Path, name: &str, text: &str) -> io::Result<PathBuf> {
+    let path = dir.join(name);
+    AtomicWrite::new(&path)
+        .via(dir.join("new"))
+        .exact_mode(0o644)
+        .durability(Durability::None)
+        .write(text.as_bytes())
+        .map(|()| path)
+}
+
+/// Copies a relay's certificate authority, if `from` has one. Programs that continue from saved
+/// memory trust only the authority that they started with. Both directories must be private.
+pub fn copy_authority(from: &Path, to: &Path) -> io::Result<()> {
+    if from.join(KEY).try_exists()? {
+        for name in [KEY, TRUSTED] {
+            replace(to, name, &fs::read_to_string(from.join(name))?)?;
+        }
+    }
+    Ok(())
 }
 
 pub(crate) fn refusals_file(dir: &Path, run: &str) -> PathBuf {

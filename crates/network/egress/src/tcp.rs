@@ -209,7 +209,15 @@ async fn serve(
     translated: AddressPair,
     syn: &TcpHeader,
 ) -> Option<()> {
-    let server = dial(relay, route).await?;
+    let Some(server) = dial(relay, route).await else {
+        if route.apis.is_empty() {
+            return None;
+        }
+        let client = handshake(relay, translated, syn).await?;
+        // On error, the client sees the connection close.
+        let _ = Box::pin(crate::model_outage::serve(relay, route, client)).await;
+        return Some(());
+    };
     let client = handshake(relay, translated, syn).await?;
     set_socket_options([&client, &server]);
     if route

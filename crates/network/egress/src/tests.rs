@@ -14,9 +14,9 @@ use crate::{Credential, MeterSettings, MeteredApi, Settings};
 const SHARED: &str = "203.0.113.7";
 const FETCH: &str = "GET good.test/repo/*";
 
-fn policy(rules: &[&str], model_url: Option<&str>) -> Policy {
+fn settings(rules: &[&str], model_url: Option<&str>, key: Option<&str>) -> Settings {
     let id = prism_types::Id(1);
-    let settings = Settings {
+    Settings {
         allow: rules.iter().map(|rule| rule.parse().unwrap()).collect(),
         credentials: vec![Credential {
             host: "good.test:443".parse().unwrap(),
@@ -33,14 +33,21 @@ fn policy(rules: &[&str], model_url: Option<&str>) -> Policy {
                     url: Some(url.to_owned()),
                     keep_bodies: false,
                 },
-                key: None,
+                key: key.map(str::to_owned),
             }],
             hub_socket: Default::default(),
             journal_dir: Default::default(),
             secrets_dir: Default::default(),
         }),
         ..Default::default()
-    };
+    }
+}
+
+fn policy(rules: &[&str], model_url: Option<&str>) -> Policy {
+    after_lookups(settings(rules, model_url, Some("key")))
+}
+
+fn after_lookups(settings: Settings) -> Policy {
     let policy = Policy::new(settings, Default::default());
     for name in ["good.test", "twin.test"] {
         policy.record_lookup(name, SHARED.parse().unwrap());
@@ -149,6 +156,54 @@ fn a_model_api_is_metered_whatever_other_rules_allow() {
         assert_eq!(access(&policy, to, "good.test", true), Some(Open));
         assert!(!policy.route(to).unwrap().carries_udp());
     }
+}
+
+#[test]
+fn a_server_without_a_key_is_reachable_under_no_other_name() {
+    let to = at(SHARED, 443);
+    for rule in ["internet", "*.test", SHARED] {
+        let policy = after_lookups(settings(&[rule], Some("https://twin.test"), None));
+        let named = |host| access(&policy, to, host, true);
+        assert_eq!(named("twin.test"), Some(Metered(vec![0])));
+        for host in ["good.test", "any.test", SHARED] {
+            assert_eq!(named(host), None, "{rule} {host}");
+        }
+    }
+}
+
+#[test]
+fn the_egress_proxy_gets_no_other_name_of_a_server_without_a_key() {
+    let mut settings = settings(&["internet"], Some("https://twin.test"), None);
+    settings.proxy = crate::EgressProxy::from_setting("http://127.0.0.1:3128").unwrap();
+    let policy = after_lookups(settings);
+    let placeholder = |name, address: &str| {
+        let assigned = policy.placeholder(name, &[address.parse().unwrap()]);
+        SocketAddr::new(assigned.unwrap(), 443)
+    };
+    let (api, alias) = (
+        placeholder("twin.test", SHARED),
+        placeholder("a.test", SHARED),
+    );
+    assert_eq!(policy.guarded_candidates(alias), ["twin.test"]);
+    assert_eq!(
+        access(&policy, api, "twin.test", true),
+        Some(Metered(vec![0]))
+    );
+    assert!(policy.route_tcp(alias).is_none());
+    assert!(
+        policy
+            .route_tcp(placeholder("b.test", "203.0.113.8"))
+            .is_some()
+    );
+}
+
+#[test]
+fn a_server_without_a_key_is_reachable_at_no_other_address_of_its_node() {
+    let url = Some("http://host.prism.internal:8080");
+    let policy = after_lookups(settings(&["127.0.0.0/8"], url, None));
+    assert!(policy.route_tcp(at("127.0.0.1", 8080)).is_some());
+    assert!(policy.route_tcp(at("127.0.0.2", 8080)).is_none());
+    assert!(policy.route_tcp(at("127.0.0.2", 8081)).is_some());
 }
 
 #[test]

@@ -45,7 +45,7 @@ pub(crate) async fn dial(relay: &Relay, route: &Route) -> Option<TcpStream> {
     }
     if let Some(name) = &route.service {
         let services = &relay.model_services;
-        return services.connect(&relay.inside, name, route.to.port()).await;
+        return services.connect(&relay.inside, name, route).await;
     }
     match TcpStream::connect(route.to).await {
         // Some servers bind `localhost` to the IPv6 loopback only.

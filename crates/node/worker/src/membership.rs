@@ -1,4 +1,5 @@
 //! Registers instances and jobs with the service proxy. A member's key is its instance or job ID.
+//! A meter whose model server is a workload is a second member, so that only the meter has that grant.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -8,7 +9,8 @@ use prism_lifecycle::ServiceView;
 use prism_protocol::TableKeys;
 use prism_proxy::{MemberRegistration, ProxyClient, ProxyError};
 use prism_runtime::ServiceLink;
-use prism_services::{ServiceTable, TableUpdate};
+use prism_services::{MemberIdentity, ServiceTable, TableUpdate};
+use prism_spec::Attachments;
 use prism_types::{Id, Name, NodeId, WorkloadId};
 use tokio::sync::watch;
 
@@ -23,6 +25,35 @@ pub(crate) enum MembershipError {
 
 /// The delays cover a restart of the proxy.
 const RETRY_DELAYS_MS: [u64; 3] = [100, 500, 2_000];
+
+fn meter_key(owner: impl std::fmt::Display) -> String {
+    format!("{owner}/meter")
+}
+
+/// The keys of all members that a job or instance can have.
+pub(crate) fn member_keys(owner: Id) -> [String; 2] {
+    [owner.to_string(), meter_key(owner)]
+}
+
+/// The registration for the meter of `member`, if a workload serves one of its model APIs.
+pub(crate) fn meter_of(
+    member: &MemberRegistration,
+    attached: &Attachments,
+) -> Option<MemberRegistration> {
+    let grants = Vec::from_iter(attached.model_services());
+    (!grants.is_empty()).then(|| MemberRegistration {
+        key: meter_key(&member.key),
+        identity: MemberIdentity {
+            grants,
+            ..member.identity.clone()
+        },
+        instance: None,
+        address: None,
+        external_dns: false,
+        dns: Vec::new(),
+        records_blocked: false,
+    })
+}
 
 #[derive(Default)]
 pub(crate) struct ServiceMembership {
@@ -107,7 +138,9 @@ impl ServiceMembership {
 
     pub(crate) fn leave(&self, owner: Id) {
         if let Some(proxy) = &self.proxy {
-            proxy.unregister(&owner.to_string());
+            for key in member_keys(owner) {
+                proxy.unregister(&key);
+            }
         }
     }
 

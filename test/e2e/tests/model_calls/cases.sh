@@ -40,6 +40,22 @@ parallel_calls() {
     same "$(ask 3 | sort | xargs)" '200 402 402'
 }
 
+early_disconnect() {
+    start_server; create_box
+    prismctl sandbox exec -i box -- python3 - <<'PYTHON'
+import http.client, json
+connection = http.client.HTTPConnection("host.prism.internal", 8399, timeout=2)
+connection.request("POST", "/v1/chat/completions", json.dumps({"model": "gpt-4o", "user": "gated"}))
+try:
+    connection.getresponse()
+except TimeoutError:
+    connection.close()
+PYTHON
+    touch gate
+    soon says reported calls box call.metering
+    has_the_servers_tokens box
+}
+
 unknown_costs() {
     start_server; create_box --max-model-usd 1
     same "$(ask 1 hi my-model)" 402; grep -q 'model price set' refusals
@@ -80,12 +96,64 @@ cost_objective() {
     same "$(prismctl run cheap.yaml -o json | field '[best.point.calls, best.result.model_usd]')" '[1,0.00022]'
 }
 
-server_in_cluster() {
+start_llm() {
     start_server
     echo '{workload: llm, command: python3 mock.py 8080, files: [mock.py], python: none, ports: [8080], health: {tcp: 8080}}' > llm.yaml
     prismctl workload apply llm.yaml
+}
+
+server_in_cluster() {
+    start_llm
     says 200 prismctl run --name it --model-api openai=http://llm:8080/v1 --python none ask.py
     same "$(calls it '(call.server, call.output_tokens)')" '["llm:8080",20]'
+}
+
+server_only_through_the_meter() {
+    start_llm; api=openai=http://llm:8080/v1
+    echo "{job: granted, services: [llm], python: none, command: 'getent hosts llm tasks.llm'}" > granted.yaml
+    prismctl run granted.yaml; addresses=$(prismctl job logs granted | grep -oE '10(\.[0-9]+){3}'); same "$(wc -w <<< "$addresses")" 2
+    prismctl sandbox create --name box --memory 256Mi --model-api $api --max-model-tokens 60
+    same "$(ask 3 | sort | xargs)" '200 200 402'
+    for host in tasks.llm llm-0 $addresses; do
+        fails Error prismctl sandbox exec box -- python3 -c "import urllib.request as r; r.urlopen('http://$host:8080/v1/models', timeout=10)"
+    done
+}
+
+server_that_is_granted_too() {
+    start_llm
+    echo "{job: it, services: [llm], model_apis: ['openai=http://llm:8080/v1'], python: none, files: [ask.py], command: python3 ask.py}" > it.yaml
+    says 200 prismctl run it.yaml
+    fails 'give the server a key' prismctl run it.yaml --max-model-tokens 1000
+    prismctl allowance set namespace:default --model-tokens 1000
+    prismctl run it.yaml --new > said 2>&1; grep -q 402 said; grep -q 'give the server a key' said
+}
+
+server_that_is_down() {
+    for scheme in http https; do
+        says 502 prismctl run --name $scheme --model-api openai=$scheme://host.prism.internal:8398/v1 --python none ask.py
+        same "$(calls $scheme '(call.status, call.output_tokens)')" '[502,0]'
+    done
+}
+
+other_clients() {
+    start_server; prismctl sandbox create --name box --memory 256Mi --model-api gemini=http://host.prism.internal:8399
+    says http://host.prism.internal:8399/v1beta prismctl sandbox exec box -- printenv GEMINI_API_BASE LLM_GEMINI_KEY
+    fails 'gemini client' prismctl sandbox exec box -- getent hosts generativelanguage.googleapis.com
+    prismctl sandbox update box --network none 2> said; grep -q model_apis said
+}
+
+egress_proxy() {
+    certificate() { openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj "/CN=$1" -keyout "$1.key" -out "$1.pem" "${@:2}" 2> /dev/null; }
+    certificate root
+    certificate web -CA root.pem -CAkey root.key -addext subjectAltName=DNS:models.test -addext basicConstraints=CA:FALSE
+    /usr/bin/python3 mock.py 8443 web.pem web.key > secure.log 2>&1 &
+    /usr/bin/python3 proxy.py 3128 8443 > proxy.log 2>&1 &
+    soon grep -q Listening secure.log; soon grep -q Listening proxy.log
+    echo open-sesame | prismctl secret set --local key
+    says 200 env SSL_CERT_FILE=$PWD/root.pem HTTPS_PROXY=http://127.0.0.1:3128 https_proxy=http://127.0.0.1:3128 PRISM_EGRESS_PROXY=env \
+        prismctl run --name it --model-api openai=https://models.test/v1,secret=key --python none ask.py
+    same "$(cat proxied) $(cut -d ' ' -f 1 served)" 'CONNECT models.test:443 open-sesame'
+    has_the_servers_tokens it
 }
 
 failover() {

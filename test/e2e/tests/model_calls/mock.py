@@ -2,6 +2,7 @@
 
 It appends each call's key and its own count of tokens to ./served. A prompt that contains `garble` gets a reply that
 is not JSON, and one that contains `slow` takes half a second. An agent that offers a shell is told to run ./command.
+The reply to a prompt that contains `gated` waits until ./gate exists.
 """
 
 import json
@@ -106,6 +107,8 @@ class Model(BaseHTTPRequestHandler):
         with open("served", "a") as served:
             served.write(f"{key} {tokens} {0 if path.endswith('/embeddings') else OUTPUT}\n")
         time.sleep(0.5 * (b"slow" in body[:200]))
+        while b"gated" in body[:200] and not Path("gate").exists():
+            time.sleep(0.05)
         if b"garble" in body[:200]:
             self.send_body(b"<html>")
         elif isinstance(reply, list):

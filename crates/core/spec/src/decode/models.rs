@@ -21,7 +21,7 @@ pub(super) const FIELDS: &[Field] = fields! {
     "model_apis.provider" in [Job, Sweep, Sandbox, Workload, Agent] {
         type: "`openai`, `anthropic` or `gemini`", default: "required", schema: keyword("openai|anthropic|gemini"),
     }
-    /// Base URL of a compatible server. A host without dots is a workload, and is added to `services`. A private address or `host.prism.internal`
+    /// Base URL of a compatible server. A host without dots is a workload, which needs no entry in `services`. A private address or `host.prism.internal`
     /// needs a token with `--allow private-network`.
     "model_apis.url" in [Job, Sweep, Sandbox, Workload, Agent] { type: "URL", default: "the provider's", schema: text() }
     /// Secret that holds the key.
@@ -36,8 +36,8 @@ pub(super) const FIELDS: &[Field] = fields! {
     "model_budget" in [Workload] { type: "object", default: "none", schema: object() }
     /// Limits on the metered model calls of the agent, its sub-agents and their jobs together. Separate from `budget`, which counts what steps report.
     "model_budget" in [Agent] { type: "object", default: "none", schema: object() }
-    /// Cost in US dollars.
-    "model_budget.usd" in [Job, Sweep, Sandbox, Workload, Agent] { type: "number", default: "no limit", schema: json!({"type": "number", "minimum": 0}) }
+    /// Cost in US dollars, above 0.
+    "model_budget.usd" in [Job, Sweep, Sandbox, Workload, Agent] { type: "number", default: "no limit", schema: json!({"type": "number", "minimum": 1e-9}) }
     /// Input and output tokens together.
     "model_budget.tokens" in [Job, Sweep, Sandbox, Workload, Agent] {
         type: "integer", default: "no limit", schema: json!({"type": "integer", "format": "int64", "minimum": 1}),
@@ -79,7 +79,7 @@ pub(super) fn check(
 ) -> Result<(), SpecError> {
     let checked = attached.check_model_apis(isolation, env);
     checked
-        .and(attached.check_model_budget())
+        .and(attached.check_model_budget(false))
         .map_err(located(top))
 }
 

@@ -57,7 +57,7 @@ pub(crate) fn workload(
         policy,
     };
     exposure::check(top, &spec)?;
-    let budget = spec.instance.attached.check_model_budget();
+    let budget = spec.instance.attached.check_model_budget(true);
     budget.map_err(models::located(top))?;
     if let Some(c) = top.get("pools") {
         spec.check_pools().map_err(|why| c.error(why))?;

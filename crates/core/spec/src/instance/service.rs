@@ -157,7 +157,7 @@ impl InstanceSpec {
     pub fn is_service_member(&self) -> bool {
         match &self.kind {
             _ if self.fetch_only || self.service.isolated => false,
-            _ if self.is_sandbox() || self.agent.is_some() => !self.attached.services.is_empty(),
+            _ if self.is_sandbox() || self.agent.is_some() => self.attached.uses_services(),
             KindSpec::Process(_)
             | KindSpec::Container(_)
             | KindSpec::Vm(_)
@@ -174,6 +174,6 @@ impl InstanceSpec {
     }
 
     fn uses_services(&self) -> bool {
-        self.service.is_required() || !self.attached.services.is_empty()
+        self.service.is_required() || self.attached.uses_services()
     }
 }

@@ -18,6 +18,9 @@ crate::named_enum! {
 }
 
 impl ModelProvider {
+    /// The headers in which clients send a key. The meter removes them before it adds the API's key.
+    pub const KEY_HEADERS: [&str; 4] = ["authorization", "x-api-key", "x-goog-api-key", "api-key"];
+
     /// The base URL of the provider's own service, as its stock clients write it.
     pub const fn default_url(self) -> &'static str {
         match self {

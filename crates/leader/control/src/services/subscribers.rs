@@ -283,5 +283,5 @@ fn instance_namespace(state: &State, id: InstanceId) -> Option<&Name> {
 
 fn job_namespace(state: &State, id: JobId) -> Option<&Name> {
     let spec = state.job(id)?.spec();
-    (!spec.attached.services.is_empty()).then_some(&spec.namespace)
+    spec.attached.uses_services().then_some(&spec.namespace)
 }

@@ -8,8 +8,9 @@ use prism_proxy::{MemberRegistration, ProxyClient};
 use prism_runtime::ServiceLink;
 use prism_services::{EndpointState, MemberIdentity};
 use prism_types::InstanceId;
+use tokio::runtime::Handle;
 
-use crate::membership::MembershipError;
+use crate::membership::{MembershipError, meter_of};
 use crate::session::WorkerShared;
 
 fn registration(shared: &WorkerShared, record: &SavedInstance) -> MemberRegistration {
@@ -75,15 +76,30 @@ pub(super) async fn join(
     Ok(link)
 }
 
+/// Registers the instance's meter, if that needs the service network. Blocking.
+pub(super) fn join_meter(
+    shared: &WorkerShared,
+    record: &SavedInstance,
+) -> Result<Option<ServiceLink>, MembershipError> {
+    match meter_of(&registration(shared, record), &record.spec.attached) {
+        Some(meter) => Handle::current().block_on(shared.membership.join(meter, true)),
+        None => Ok(None),
+    }
+}
+
 /// Registers a member that an earlier daemon started.
 pub(super) async fn adopt(shared: Arc<WorkerShared>, id: InstanceId) {
     let running = || shared.table.get(id).filter(SavedInstance::is_running);
     let (Some(proxy), Some(record)) = (&shared.membership.proxy, running()) else {
         return;
     };
-    // The client repeats the registration when the proxy returns.
-    if let Err(error) = proxy.register(registration(&shared, &record)).await {
-        tracing::debug!(instance = %id, %error, "could not register an adopted instance");
+    let member = registration(&shared, &record);
+    let meter = meter_of(&member, &record.spec.attached);
+    for member in [member].into_iter().chain(meter) {
+        // The client repeats the registration when the proxy returns.
+        if let Err(error) = proxy.register(member).await {
+            tracing::debug!(instance = %id, %error, "could not register an adopted instance");
+        }
     }
     if let Some(record) = running() {
         send_readiness(&shared, &record);

@@ -350,6 +350,7 @@ fn stage(
     volumes::populate(shared, record)?;
     mounts::stage(shared, id.0, spec, &mut staged)?;
     staged.ingress = members::ingress_access(shared, record);
+    staged.meter_link = members::join_meter(shared, record).map_err(StagingError::Services)?;
     staging::stage(
         shared,
         staging::StagingOwner::of_instance(record),

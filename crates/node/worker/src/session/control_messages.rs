@@ -186,7 +186,7 @@ impl Worker {
         if crate::staging::is_needed(&spec) {
             self.staging.require(job);
         }
-        if !spec.attached.services.is_empty() {
+        if spec.attached.uses_services() {
             self.shared.membership.announce(&spec.namespace);
         }
         let single = spec.single_instance;

@@ -13,7 +13,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use super::model_calls::METER_REQUEST;
 use super::{Worker, WorkerShared};
-use crate::membership::{MembershipError, ProxyWatch};
+use crate::membership::{self, MembershipError, ProxyWatch};
 use crate::staging::StagingError;
 use crate::staging::data_requester::LeaderRefusal;
 
@@ -68,17 +68,19 @@ pub(super) fn retain_members(shared: &WorkerShared, observed: &[RunObservation])
     });
     let running = observed.iter().filter(|run| run.exited.is_none());
     owners.extend(running.filter_map(|run| Some(run.id.as_task()?.job.0)));
-    proxy.retain(owners.iter().map(ToString::to_string));
+    proxy.retain(owners.into_iter().flat_map(membership::member_keys));
 }
 
-type JoinResult = Result<Option<ServiceLink>, MembershipError>;
+/// The links of a job's tasks, and of their meters.
+type JobLinks = (Option<ServiceLink>, Option<ServiceLink>);
+type JoinResult = Result<JobLinks, MembershipError>;
 
-/// A job's registration in progress, if the job lists `services`.
+/// A job's registration in progress, if the job uses the service network.
 pub(super) struct PendingLink(Option<oneshot::Receiver<JoinResult>>);
 
 impl PendingLink {
     pub(super) fn begin(shared: &WorkerShared, job: JobId, spec: &JobSpec) -> Self {
-        if spec.attached.services.is_empty() {
+        if !spec.attached.uses_services() {
             return Self(None);
         }
         let member = MemberRegistration {
@@ -93,17 +95,25 @@ impl PendingLink {
             dns: Vec::new(),
             records_blocked: false,
         };
+        let meter = membership::meter_of(&member, &spec.attached);
         let (membership, (reply, link)) = (Arc::clone(&shared.membership), oneshot::channel());
         prism_spawn::task(async move {
-            drop(reply.send(membership.join(member, true).await));
+            let links = async {
+                let meter = match meter {
+                    Some(meter) => membership.join(meter, true).await?,
+                    None => None,
+                };
+                JoinResult::Ok((membership.join(member, true).await?, meter))
+            };
+            drop(reply.send(links.await));
         });
         Self(Some(link))
     }
 
     /// Blocking.
-    pub(super) fn wait(self) -> Result<Option<ServiceLink>, StagingError> {
+    pub(super) fn wait(self) -> Result<JobLinks, StagingError> {
         let Some(link) = self.0 else {
-            return Ok(None);
+            return Ok((None, None));
         };
         let link = link
             .blocking_recv()
@@ -121,7 +131,7 @@ impl Worker {
         let jobs = self
             .jobs
             .values()
-            .filter(|spec| !spec.attached.services.is_empty());
+            .filter(|spec| spec.attached.uses_services());
         namespaces.extend(jobs.map(|spec| spec.namespace.clone()));
         let membership = &self.shared.membership;
         membership
@@ -192,7 +202,7 @@ impl Worker {
         for task in std::mem::take(&mut self.losses.tasks) {
             match self.jobs.get(&task.job) {
                 _ if !self.queue.is_running(task) => {}
-                Some(spec) if spec.attached.services.is_empty() => {}
+                Some(spec) if !spec.attached.uses_services() => {}
                 Some(_) => runs.push(RunId::task(task)),
                 None => {
                     self.losses.tasks.insert(task);

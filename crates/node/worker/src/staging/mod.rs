@@ -73,6 +73,8 @@ impl<'a> StagingOwner<'a> {
 pub(crate) struct StagedInputs {
     /// Set before staging, which moves it into the relay's settings.
     pub ingress: Option<prism_egress::IngressAccess>,
+    /// Likewise: the meter's own link to the service network.
+    pub meter_link: Option<ServiceLink>,
     pub layers: Vec<PathBuf>,
     pub volumes: Vec<Volume>,
     pub forbids_setuid: bool,
@@ -167,7 +169,7 @@ pub(crate) fn stage_job(
     shared: &WorkerShared,
     job: JobId,
     spec: &JobSpec,
-    service: Option<ServiceLink>,
+    (service, meter_link): (Option<ServiceLink>, Option<ServiceLink>),
 ) -> Result<StagedInputs, StagingError> {
     let options = ContainerOptions::default();
     let (mut staged, inputs) = (
@@ -184,6 +186,7 @@ pub(crate) fn stage_job(
         work: job.0,
         namespace: &spec.namespace,
     };
+    staged.meter_link = meter_link;
     stage(shared, owner, inputs, SecretSource::Leader, &mut staged)?;
     if spec.attached.start.may_change_user() {
         secrets::share_files(&shared.config, job.0).map_err(field_error("secrets"))?;

@@ -4,7 +4,7 @@ use std::io;
 
 use prism_egress::{MeterSettings, MeteredApi};
 use prism_spec::{Attachments, ClientVariables, SecretUse};
-use prism_types::model::ModelApi;
+use prism_types::model::{ModelApi, ModelProvider};
 use prism_types::{Env, Id};
 
 use super::{StagingOwner, secrets};
@@ -54,8 +54,17 @@ pub(super) fn add_variables(attached: &Attachments, env: &mut Env) {
     for api in &attached.model_apis {
         let client = ClientVariables::of(api.provider);
         env.extend(client.keys.iter().map(|name| (name, secrets::PLACEHOLDER)));
+        if api.provider == ModelProvider::Gemini {
+            // The `llm` tool reads only this variable.
+            env.set("LLM_GEMINI_KEY", secrets::PLACEHOLDER);
+        }
         if let Some(url) = &api.url {
             env.extend(client.urls.iter().map(|name| (name, url)));
+            if api.provider == ModelProvider::Gemini {
+                // Unlike Google's client, LiteLLM expects the version in the URL.
+                let base = url.trim_end_matches("/v1beta");
+                env.set("GEMINI_API_BASE", format!("{base}/v1beta"));
+            }
         }
     }
 }

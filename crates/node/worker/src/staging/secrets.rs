@@ -245,6 +245,7 @@ pub(super) fn stage(
         proxy: config.offers.egress_proxy.clone(),
         ingress: staged.ingress.take(),
         meter: model_apis::meter_settings(config, owner, attached)?,
+        meter_link: staged.meter_link.take(),
     };
     staged.env = variables(config, owner.id, attached)?;
     if uses_relay(attached) {

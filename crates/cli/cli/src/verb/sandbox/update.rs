@@ -13,7 +13,7 @@ use crate::server::Server;
 pub struct UpdateArgs {
     /// Sandbox ID or name
     pub(super) sandbox: String,
-    /// Replace all network rules; `none` blocks outgoing connections
+    /// Replace all network rules; `none` blocks outgoing connections, except to model APIs and the hosts of secrets
     #[arg(long, value_delimiter = ',', value_name = "WHERE", value_parser = network)]
     #[arg(required_unless_present = "pause_retention")]
     network: Option<Vec<String>>,
@@ -30,5 +30,15 @@ pub(super) async fn run(args: UpdateArgs, server: &Server, out: &CliOutput) -> R
         pause_retention: args.pause_retention,
     };
     let request = routes::SandboxUpdate.at(args.sandbox);
-    super::print_view(request.json(&body), server, out).await
+    let (view, response) = server.fetch(request.json(&body)).await?;
+    out.doc(&response, || super::fields(&view, super::now()))?;
+    if body.network.as_ref().is_some_and(Vec::is_empty) {
+        let id = view.id.to_string();
+        // An older server has no model APIs.
+        let budget = server.call(routes::ModelBudgetGet.at(&id)).await;
+        if budget.is_ok_and(|it| it.has_model_apis) {
+            out.note(&format!("this sandbox can still call its `model_apis`; to stop that too, run: prismctl sandbox stop {id}"));
+        }
+    }
+    Ok(())
 }

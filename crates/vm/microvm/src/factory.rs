@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::{fs, io};
 
 use prism_driver::{DriverError, DriverResult};
+use prism_egress::copy_authority;
 use prism_jail::{Jail, RunDir, failed_to};
 use prism_runtime::{Image, Launch, Runtime, Scratch};
 use prism_spec::MonitorChoice;
@@ -115,13 +116,14 @@ impl GuestFactory {
         let mut files = match &options.restore {
             Some(saved) => saved.files_for(&profile)?,
             None => self
-                .boot_files(&support, launch, &profile)
+                .boot_files(&support, launch, &mounts.uploads, &profile)
                 .map_err(failed)?,
         };
         if launch.is_instance() {
             // A snapshot needs these very files, even if the cache has been cleaned by then.
             files = files.link_into(&BootFiles::dir_of(dir)).map_err(failed)?;
             profile.write(dir.private()).map_err(failed)?;
+            keep_authority(launch, dir, options).map_err(failed)?;
         }
         let Resources { cpu, memory, .. } = options.resources;
         let mut layout = base_layout(
@@ -176,6 +178,7 @@ impl GuestFactory {
         &self,
         support: &MicroVmSupport,
         launch: &Launch,
+        uploads: &[PathBuf],
         profile: &MachineProfile,
     ) -> io::Result<BootFiles> {
         let devices = GuestDevices {
@@ -186,7 +189,7 @@ impl GuestFactory {
         };
         let users = self.runtime.user_namespace();
         let image = |layers: &[PathBuf]| self.cache.root_image(layers, users.as_deref());
-        let needs_upload_disk = !launch.layers.is_empty() && !has_virtiofs(profile.monitor);
+        let needs_upload_disk = !uploads.is_empty() && !has_virtiofs(profile.monitor);
         Ok(BootFiles {
             kernel: self.cache.kernel(&support.kernel)?,
             initramfs: self
@@ -200,9 +203,7 @@ impl GuestFactory {
                     image(&layers)?
                 }
             },
-            uploads: needs_upload_disk
-                .then(|| image(&launch.layers))
-                .transpose()?,
+            uploads: needs_upload_disk.then(|| image(uploads)).transpose()?,
             memory: None,
         })
     }
@@ -217,6 +218,18 @@ fn check_launch(launch: &Launch, options: &GuestOptions) -> DriverResult<()> {
         None if options.is_agent => crate::agents::check_image(launch),
         None => Ok(()),
     }
+}
+
+/// Gives the relay of a restored guest the certificate authority that its programs trust, and keeps
+/// the relay's authority for this guest's own snapshots.
+fn keep_authority(launch: &Launch, dir: &RunDir, options: &GuestOptions) -> io::Result<()> {
+    let Some(relay_dir) = &launch.network else {
+        return Ok(());
+    };
+    if let Some(saved) = &options.restore {
+        copy_authority(&saved.dir, relay_dir)?;
+    }
+    copy_authority(relay_dir, &BootFiles::dir_of(dir))
 }
 
 /// Where the jail keeps its `/work`, if the worker reads that.

@@ -137,7 +137,8 @@ pub(crate) fn build_machine(
         disks.push(Disk::raw(jail.mount(uploads, "uploads", true), true));
         setup.layers.push(RootLayer::Disk(UPLOAD_DISK));
     }
-    setup.upload_layers = setup.layers.len();
+    // The shim puts the copied layers first.
+    setup.upload_layers = layout.guest.copied_layers.len() + setup.layers.len();
     setup.layers.push(RootLayer::Disk(ROOT_DISK));
     setup.scratch_disk = Some(WRITABLE_DISK);
     let mut mac = random_bytes()?;

@@ -23,6 +23,10 @@ pub(crate) struct MountPlan<'a> {
     is_agent: bool,
     copied: Vec<&'a Volume>,
     shared: Vec<&'a Volume>,
+    /// The layers with files for `/work`.
+    pub(crate) uploads: Vec<PathBuf>,
+    /// Prism's own small layers, such as the CA bundle. A share would rule out a memory snapshot.
+    copied_layers: Vec<PathBuf>,
 }
 
 /// The parts of a guest's description that mounts add to.
@@ -53,11 +57,16 @@ impl<'a> MountPlan<'a> {
             budget -= size.unwrap_or(0);
             size.is_some()
         });
+        let layers = launch.layers.iter().cloned();
+        let (uploads, copied_layers) =
+            layers.partition(|layer| layer.join("work").symlink_metadata().is_ok());
         Self {
             launch,
             is_agent,
             copied,
             shared,
+            uploads,
+            copied_layers,
         }
     }
 
@@ -76,7 +85,7 @@ impl<'a> MountPlan<'a> {
 
     /// Whether virtiofs would avoid copying uploads or outputs.
     pub(crate) fn prefers_shares(&self) -> bool {
-        !self.launch.layers.is_empty() || self.has_outputs()
+        !self.uploads.is_empty() || self.has_outputs()
     }
 
     /// Whether the worker reads the jail's `/work` after the exit.
@@ -96,6 +105,10 @@ impl<'a> MountPlan<'a> {
             layout.share_host_programs();
         }
         self.add_work(layout, virtiofs);
+        for (index, layer) in self.copied_layers.iter().enumerate() {
+            let source = layout.jail.mount(layer, &format!("layers/{index}"), true);
+            layout.guest.copied_layers.push(source);
+        }
         for (index, volume) in self.copied.iter().enumerate() {
             let source = layout
                 .jail
@@ -136,11 +149,11 @@ impl<'a> MountPlan<'a> {
         // A user other than root cannot own a mounted `/work`, so its outputs are copied.
         if self.is_agent || (virtiofs && self.has_outputs() && !self.launch.selects_user()) {
             // The jail's overlay separates outputs from uploads, and keeps them if the guest is killed.
-            layout.work_layers.clone_from(&self.launch.layers);
+            layout.work_layers.clone_from(&self.uploads);
             let source = layout.share_jail_dir("work", TASK_DIR.into());
             return layout.mount(TASK_DIR.as_ref(), source, false);
         }
-        for layer in self.launch.layers.iter().filter(|_| virtiofs) {
+        for layer in self.uploads.iter().filter(|_| virtiofs) {
             let (_, source) = layout.share_host_path(layer, true);
             layout.guest.setup.layers.push(RootLayer::Share(source));
         }

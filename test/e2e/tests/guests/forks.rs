@@ -50,6 +50,16 @@ same "$(guest "$(sb fork $fork)" 'cat f' | xargs)" 'before fork'"#,
 
 #[test]
 #[long]
+fn a_fork_with_an_https_model_api_keeps_its_processes_and_their_certificate_authority() {
+    with_busybox(
+        r#"create_box --model-api openai=https://models.test/v1; guest box 'sleep 600 &'
+facts='cmp $SSL_CERT_FILE /etc/ssl/certs/ca-certificates.crt; md5sum $SSL_CERT_FILE; pidof sleep'
+original=$(guest box "$facts"); same "$(guest "$(sb fork box)" "$facts")" "$original""#,
+    );
+}
+
+#[test]
+#[long]
 fn a_fork_keeps_a_detached_command_running() {
     with_busybox(
         r#"create_box; sb exec -d box -- sh -c 'touch up; until [ -e go ]; do echo waiting; sleep 0.2; done; touch finished'

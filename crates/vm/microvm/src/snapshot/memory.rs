@@ -107,7 +107,7 @@ pub(super) fn take_from_jail(shared: &Path, staging: &Path) -> io::Result<()> {
 
 /// The memory of one snapshot.
 pub(crate) struct SavedMemory {
-    dir: PathBuf,
+    pub(crate) dir: PathBuf,
     pub(crate) profile: MachineProfile,
 }
 
@@ -165,6 +165,7 @@ impl MemoryStore {
             ..BootFiles::find(&BootFiles::dir_of(run))
         };
         booted.link_into(dir)?;
+        prism_egress::copy_authority(&BootFiles::dir_of(run), dir)?;
         profile.write(dir)?;
         symlink(
             path.strip_prefix(&self.data_dir).unwrap_or(path),

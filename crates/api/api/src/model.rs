@@ -82,6 +82,8 @@ wire! {
         pub unavailable: Option<String>,
         /// Set if a node that may have run the work earlier did not respond.
         pub notice: Option<String>,
+        /// For a single `work`: set if retention has deleted some of its records. No deleted call started after this time.
+        pub deleted_until: Option<TimeMs>,
     }
 
     /// The limits on the model calls of one job, sweep, sandbox, workload or agent, and its usage.

@@ -211,6 +211,16 @@ async fn only_a_single_call_has_its_bodies() {
 }
 
 #[tokio::test]
+async fn a_page_reports_until_when_records_were_deleted() {
+    let w = Fixture::new().await;
+    let deleted_until = Some(prism_types::TimeMs(5_000));
+    *w.server.node.model_calls.deleted_until.lock().unwrap() = deleted_until;
+    let path = format!("model-calls?work={}", w.work[1]);
+    let page = w.get(&path, &w.admin).await.ok().json();
+    assert_eq!(page["deleted_until"], serde_json::json!(deleted_until));
+}
+
+#[tokio::test]
 async fn a_node_that_does_not_answer_is_named() {
     let w = Fixture::new().await;
     let sandbox = w.work[1];

@@ -69,6 +69,8 @@ pub struct Target {
     pub endpoint: Endpoint,
     /// Whether the path belongs to the API. Other paths of the same server never get the key.
     pub gets_key: bool,
+    /// Whether the path asks for a stream. Other APIs than Gemini's ask for one in the body.
+    pub is_stream: bool,
 }
 
 impl Target {
@@ -98,6 +100,7 @@ impl Target {
                     Endpoint::Other
                 },
                 gets_key: false,
+                is_stream: false,
             });
         };
         let below = decode(below)?;
@@ -129,6 +132,8 @@ impl Target {
         Ok(Self {
             endpoint: if is_masked { Endpoint::Other } else { endpoint },
             gets_key: true,
+            is_stream: provider == ModelProvider::Gemini
+                && below.ends_with(":streamGenerateContent"),
         })
     }
 }

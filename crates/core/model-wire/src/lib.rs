@@ -2,6 +2,7 @@
 
 #![forbid(unsafe_code)]
 
+mod abandoned;
 mod counts;
 mod endpoint;
 mod error_reply;
@@ -13,6 +14,7 @@ mod reply;
 mod request;
 mod scanner;
 
+pub use abandoned::ServerTimes;
 pub use endpoint::{Endpoint, Target, without_key};
 pub use error_reply::{ErrorReply, RequestError};
 pub use reader::ReplyReader;

@@ -3,8 +3,9 @@
 use std::borrow::Cow;
 use std::mem::take;
 
-use prism_types::model::{ModelProvider, TokenCounts};
+use prism_types::model::{ModelPrice, ModelProvider, TokenCounts};
 
+use crate::abandoned::{SeenUsage, ServerTimes};
 use crate::event_stream::{EventSplitter, Piece};
 use crate::reply::Reply;
 use crate::scanner::Scanner;
@@ -136,6 +137,32 @@ impl ReplyReader {
         let has_document = self.format == Format::Object && self.reply.events > 0;
         let is_whole = is_whole || has_document || self.is_unreadable();
         self.reply.usage(request, is_whole, self.is_stream())
+    }
+
+    /// Whether the server has stopped generating, so that at most the usage is still to come.
+    pub fn has_all_output(&self, request: &ModelRequest) -> bool {
+        self.reply.has_last_event || (self.reply.has_stopped && request.bounds.answers == 1)
+    }
+
+    /// Like [`Self::usage`], for a reply that the server was still working on when its reader left.
+    pub fn abandoned_usage(
+        &self,
+        request: &ModelRequest,
+        price: Option<&ModelPrice>,
+        times: ServerTimes,
+    ) -> ReplyUsage {
+        let has_all_output = self.has_all_output(request);
+        let tokens = match self.usage(request, false) {
+            // Gemini reports the counts so far with each event.
+            ReplyUsage::Reported(tokens) if self.is_stream() && !has_all_output => tokens,
+            ReplyUsage::Estimated(tokens) => tokens,
+            known => return known,
+        };
+        let seen = SeenUsage {
+            tokens,
+            has_input: self.reply.tokens().input > 0,
+        };
+        ReplyUsage::Estimated(seen.with_unseen(request, price, times))
     }
 
     fn is_unreadable(&self) -> bool {

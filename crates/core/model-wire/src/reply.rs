@@ -55,7 +55,7 @@ pub(crate) struct Reply {
     unreported_events: u64,
     used_another_model: bool,
     /// Whether an answer has a reason for its end.
-    has_stopped: bool,
+    pub has_stopped: bool,
     pub has_last_event: bool,
     pub has_output: bool,
     pub was_only_usage: bool,
@@ -100,9 +100,11 @@ impl Reply {
         let mut tokens = self.tokens();
         let is_whole = (is_whole || self.has_last_event) && self.error.is_none();
         let is_current = tokens.output > 0 && self.unreported_bytes == 0;
+        // No prompt is free, so such counts are a server's placeholder.
+        let is_placeholder = self.has_usage && tokens.input == 0;
         if self.used_another_model {
             return ReplyUsage::Unmetered("the server also used another model than the request's");
-        } else if self.has_usage && (is_whole || is_current) {
+        } else if self.has_usage && !is_placeholder && (is_whole || is_current) {
             return ReplyUsage::Reported(tokens);
         }
         // A stream without a length can be cut off without an error.
@@ -111,7 +113,7 @@ impl Reply {
         let needs_no_usage = self.provider == ModelProvider::Gemini
             && request.bounds.output == Some(0)
             && self.events > 0;
-        if is_whole && !is_cut_off && !needs_no_usage {
+        if is_whole && !is_cut_off && !needs_no_usage && !is_placeholder {
             return ReplyUsage::Unmetered("the reply has no usage that Prism can read");
         }
         if tokens.input == 0 {
@@ -127,7 +129,7 @@ impl Reply {
         ReplyUsage::Estimated(tokens)
     }
 
-    fn tokens(&self) -> TokenCounts {
+    pub(crate) fn tokens(&self) -> TokenCounts {
         sum(self.counts.normalised(self.provider), self.compactions)
     }
 

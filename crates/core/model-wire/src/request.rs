@@ -32,6 +32,8 @@ pub struct ModelRequest {
     pub estimated_input: u64,
     /// Whether the reply will report the usage of that model.
     pub is_meterable: bool,
+    /// Whether the request asks for a stream. For Gemini, [`crate::Target::is_stream`] tells that.
+    pub is_stream: bool,
     /// Makes a stream report its usage, if the program did not ask for that.
     pub usage_edit: Option<BodyEdit>,
 }
@@ -64,6 +66,7 @@ impl ModelRequest {
             },
             estimated_input: 0,
             is_meterable: false,
+            is_stream: false,
             usage_edit: None,
         }
     }
@@ -119,7 +122,8 @@ fn openai_or_anthropic(endpoint: &Endpoint, body: &[u8]) -> Result<ModelRequest,
     request.bounds.output = output_limit(limits).filter(|_| has_limit);
     let answers = count("n", n)?.max(count("best_of", best_of)?);
     request.bounds.answers = answers.saturating_mul(input.prompts.max(1));
-    if flag("stream", stream)? && matches!(endpoint, Endpoint::Chat | Endpoint::Completions) {
+    request.is_stream = flag("stream", stream)?;
+    if request.is_stream && matches!(endpoint, Endpoint::Chat | Endpoint::Completions) {
         request.usage_edit = usage_edit(body, options)?;
     }
     Ok(request)

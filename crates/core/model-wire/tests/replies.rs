@@ -180,6 +180,13 @@ fn cache_writes_for_an_hour_are_counted_apart() {
 }
 
 #[test]
+fn counts_of_zero_are_replaced_by_an_estimate() {
+    let body = r#"{"choices":[{"message":{"content":"12345678"}}],"usage":{"prompt_tokens":0,"completion_tokens":0}}"#;
+    let expected = ReplyUsage::Estimated(tokens(4, 2));
+    assert_eq!(usage(OpenAi, body, true), expected);
+}
+
+#[test]
 fn a_compaction_is_added_once() {
     let event = r#"{"usage":{"input_tokens":10,"output_tokens":2,"iterations":[{"input_tokens":500,"output_tokens":50,"type":"compaction"},{"type":"message","input_tokens":10,"output_tokens":2}]}}"#;
     let body = events(&[event, event]);

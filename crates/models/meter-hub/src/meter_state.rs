@@ -19,6 +19,8 @@ pub struct RunUsage {
     pub spent: ModelSpend,
     /// Why the last refused call was refused.
     pub refusal: Option<String>,
+    /// Why the run lacks answers that it asked for, so that its totals understate its work.
+    pub shortfall: Option<String>,
 }
 
 /// The start of a call, for a record that its meter could not write.
@@ -66,6 +68,10 @@ pub(crate) struct MeterState {
     pub last_call: u64,
     pub open: BTreeMap<u64, UnfinishedCall>,
     pub refusal: Option<String>,
+    /// Why a call was refused for good. Other errors can be retried.
+    denial: Option<String>,
+    /// The status of the last finished call, if that is an error.
+    last_error: Option<u16>,
     /// The API of the last finished call.
     pub provider: Option<ModelProvider>,
 }
@@ -78,6 +84,8 @@ impl MeterState {
             last_call: 0,
             open: BTreeMap::new(),
             refusal: None,
+            denial: None,
+            last_error: None,
             provider: None,
         }
     }
@@ -95,7 +103,11 @@ impl MeterState {
             self.provider = Some(call.provider);
             if call.metering == CallMetering::Refused {
                 self.refusal.clone_from(&call.message);
+                if call.status == Some(402) {
+                    self.denial.clone_from(&call.message);
+                }
             }
+            self.last_error = call.status.filter(|status| *status >= 400);
         }
     }
 
@@ -114,7 +126,10 @@ impl MeterState {
         // On a full disk, the journal can lack the end of a call that the meter reported.
         if journal.spent.calls < self.spent.calls {
             journal.open = self.open.clone();
+        } else {
+            self.last_error = journal.last_error;
         }
+        self.denial = journal.denial.or(self.denial.take());
         let open = journal.open.iter();
         self.replace_open(open.map(|(number, call)| (*number, call.reserved)));
         self.spent = self.spent.latest(journal.spent);
@@ -188,7 +203,11 @@ impl MeterState {
 
     pub(crate) fn usage(&self) -> RunUsage {
         let sent = self.open.values().filter(|call| call.is_admitted);
+        let denial = self.denial.as_ref();
+        let denial = denial.map(|why| format!("a model call was refused: {why}"));
+        let error = |status| format!("its last model call failed with status {status}");
         RunUsage {
+            shortfall: denial.or_else(|| self.last_error.map(error)),
             spent: sent.fold(self.spent, |sum, call| sum.plus(call.maximum())),
             refusal: self.refusal.clone(),
         }

@@ -3,6 +3,7 @@
 //! ```text
 //! model-calls/hub.sock
 //! model-calls/journals/NAMESPACE/WORK/METER.SEGMENT.jsonl
+//! model-calls/journals/NAMESPACE/WORK/deleted
 //! model-calls/unrecorded/METER.WORK.NAMESPACE
 //! ```
 

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use prism_background::{AcceptRetry, CallFailure, LoopRunner};
-use prism_meter::{LINE_BYTES_MAX, MeterIdentity, ToHub};
-use prism_types::model::{CallContext, PriceOverrides};
+use prism_meter::{CallDecision, LINE_BYTES_MAX, MeterIdentity, ToHub};
+use prism_types::model::{CallContext, CallRefusal, PriceOverrides, RefusalCause, Reservation};
 use prism_types::{Backoff, ConditionKind, InstanceId};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
@@ -77,14 +77,7 @@ async fn serve_meter(hub: Arc<MeterHub>, node: Arc<dyn HubNode>, link: LinkId, s
     }
     let (sender, replies) = mpsc::channel(2 * OPEN_CALLS_MAX);
     hub.update(|state, _| state.links.insert(link, sender));
-    // The marker must precede the first decision, so that a later daemon finds every call.
-    let marked = identity.clone();
-    steps::on_disk(&hub, move |records| {
-        // The first lookup parses the price table, which would otherwise delay the first call.
-        let _unused = prism_model_prices::price_of("", &PriceOverrides::new());
-        records.mark_unrecorded(&marked)
-    })
-    .await;
+    let is_marked = mark(&hub, &identity).await;
     let writing = async {
         let _closed = write_replies(writer, replies).await;
         // The last messages of a meter that has exited are still to be read.
@@ -92,7 +85,7 @@ async fn serve_meter(hub: Arc<MeterHub>, node: Arc<dyn HubNode>, link: LinkId, s
     };
     tokio::select! {
         biased;
-        () = read_calls(&hub, &*node, (link, &identity), reader) => {}
+        () = read_calls(&hub, &*node, (link, &identity), is_marked, reader) => {}
         () = writing => {}
     }
     hub.update(|state, now| {
@@ -101,10 +94,39 @@ async fn serve_meter(hub: Arc<MeterHub>, node: Arc<dyn HubNode>, link: LinkId, s
     });
 }
 
+/// Returns whether the meter has its marker. No call is admitted without it, because a later daemon
+/// would not find that call.
+async fn mark(hub: &Arc<MeterHub>, identity: &MeterIdentity) -> bool {
+    let identity = identity.clone();
+    let marked = steps::on_disk(hub, move |records| {
+        // The first lookup parses the price table, which would otherwise delay the first call.
+        let _unused = prism_model_prices::price_of("", &PriceOverrides::new());
+        records.mark_unrecorded(&identity)
+    });
+    marked.await.is_some()
+}
+
+fn refuse_unmarked(hub: &MeterHub, link: LinkId, number: u64) {
+    let decision = CallDecision {
+        number,
+        refusal: Some(CallRefusal {
+            cause: RefusalCause::Unavailable,
+            message: "the node cannot record the call; check the disk of its data directory".into(),
+        }),
+        price: None,
+        reserved: Reservation::default(),
+        context: CallContext::default(),
+        // The meter must not continue by itself either.
+        is_limited: true,
+    };
+    hub.update(|state, _| state.table.reply(link, decision));
+}
+
 async fn read_calls(
-    hub: &MeterHub,
+    hub: &Arc<MeterHub>,
     node: &dyn HubNode,
     (link, identity): (LinkId, &MeterIdentity),
+    mut is_marked: bool,
     mut reader: BufReader<OwnedReadHalf>,
 ) {
     let id = identity.meter;
@@ -112,6 +134,11 @@ async fn read_calls(
         match message {
             ToHub::Hello(..) => return,
             ToHub::Begin(request) => {
+                is_marked = is_marked || mark(hub, identity).await;
+                if !is_marked {
+                    refuse_unmarked(hub, link, request.number);
+                    continue;
+                }
                 let context = match identity.run.is_instance() {
                     true => node.call_context(InstanceId(identity.owner)),
                     false => CallContext::default(),

@@ -46,6 +46,10 @@ impl Meter {
     pub(crate) async fn admit(&self, mut request: CallRequest) -> CallDecision {
         let (hub, mut deadline) = (&self.hub, Instant::now() + ABSENCE_MAX);
         loop {
+            // The hub forgets a disconnected meter without a journal, and would not look for its calls.
+            if !self.ledger.borrow().journal.is_open() {
+                hub.is_unlimited.set(false);
+            }
             if !hub.is_unlimited.get() {
                 let _ = timeout_at(
                     deadline,

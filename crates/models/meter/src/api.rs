@@ -14,11 +14,7 @@ use prism_types::model::ModelProvider;
 use crate::mask::Mask;
 use crate::{BoxedBody, MeteredApi};
 
-const REMOVED_HEADERS: [&str; 12] = [
-    "authorization",
-    "x-api-key",
-    "x-goog-api-key",
-    "api-key",
+const REMOVED_HEADERS: [&str; 8] = [
     // The server would serve another endpoint than the meter saw.
     "x-http-method",
     "x-http-method-override",
@@ -93,7 +89,10 @@ impl Api {
             request.uri = without_key_parameter(&request.uri).ok_or(RequestError::Path)?;
         }
         let headers = &mut request.headers;
-        for name in REMOVED_HEADERS {
+        for name in ModelProvider::KEY_HEADERS
+            .into_iter()
+            .chain(REMOVED_HEADERS)
+        {
             headers.remove(name);
         }
         headers.insert(

@@ -3,11 +3,11 @@
 use std::borrow::Cow;
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use hyper::StatusCode;
-use prism_model_wire::{ModelRequest, ReplyReader, ReplyUsage};
+use prism_model_wire::{ModelRequest, ReplyReader, ReplyUsage, ServerTimes};
 use prism_types::model::{CallMetering, ModelCall, ModelOperation, ModelPrice, TokenCounts};
 
 use crate::capture::{Capture, masked_bodies};
@@ -17,8 +17,10 @@ use crate::{CallDecision, Meter};
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Ending<'a> {
     Complete,
-    /// The reply did not arrive whole, for this reason.
+    /// The server did not deliver the whole reply, for this reason.
     Interrupted(&'a str),
+    /// The meter stopped reading while the server was still working, for this reason.
+    Abandoned(&'a str),
 }
 
 pub(crate) struct CallProgress {
@@ -27,6 +29,10 @@ pub(crate) struct CallProgress {
     request: ModelRequest,
     price: Option<ModelPrice>,
     sent_at: Instant,
+    /// When the server last reported more output tokens, or else `sent_at`.
+    reported_at: Instant,
+    /// Whether the meter reads on, although the program has disconnected.
+    is_abandoned: bool,
     /// Whether the connection took the request's body. Until then, the server cannot charge for it.
     is_delivered: Rc<Cell<bool>>,
     /// The server's own status.
@@ -40,6 +46,24 @@ pub(crate) struct CallProgress {
 pub(crate) struct ActiveCall {
     meter: Rc<Meter>,
     progress: Rc<RefCell<CallProgress>>,
+}
+
+/// Observes a call without keeping it from being settled.
+#[derive(Clone)]
+pub(crate) struct CallWatch(Rc<RefCell<CallProgress>>);
+
+impl CallWatch {
+    /// Whether the usage is still to come, and closing the connection would not lower it.
+    pub(crate) fn is_worth_reading(&self) -> bool {
+        let call = self.0.borrow();
+        let is_stoppable = call.request.is_stream && !call.reader.has_all_output(&call.request);
+        let is_open = call.record.is_some() && call.is_delivered.get();
+        is_open && call.request.is_meterable && !is_stoppable
+    }
+
+    pub(crate) fn mark_abandoned(&self) {
+        self.0.borrow_mut().is_abandoned = true;
+    }
 }
 
 impl ActiveCall {
@@ -56,6 +80,8 @@ impl ActiveCall {
             request,
             price: decision.price,
             sent_at: Instant::now(),
+            reported_at: Instant::now(),
+            is_abandoned: false,
             is_delivered: Rc::default(),
             status: None,
             is_undecodable: false,
@@ -64,6 +90,10 @@ impl ActiveCall {
         let sent = (decision.reserved, progress.clone());
         meter.ledger.borrow_mut().sent.insert(decision.number, sent);
         Self { meter, progress }
+    }
+
+    pub(crate) fn watch(&self) -> CallWatch {
+        CallWatch(self.progress.clone())
     }
 
     pub(crate) fn delivery_flag(&self) -> Rc<Cell<bool>> {
@@ -89,15 +119,21 @@ impl ActiveCall {
             record,
             bodies,
             sent_at,
+            reported_at,
             ..
         } = &mut *progress;
         if let Some([_, response]) = bodies {
             response.add(&chunk);
         }
+        let output_of = |reader: &ReplyReader| reader.reported().map_or(0, |it| it.output);
+        let reported_before = output_of(reader);
         let mut passed = match reader.read(&chunk) {
             Cow::Borrowed(_) => chunk.clone(),
             Cow::Owned(passed) => passed.into(),
         };
+        if output_of(reader) > reported_before {
+            *reported_at = Instant::now();
+        }
         if let Some(record) = record
             .as_mut()
             .filter(|_| reader.is_stream() && reader.has_output())
@@ -116,6 +152,10 @@ impl ActiveCall {
             self.settle(Ending::Complete);
         }
         passed
+    }
+
+    pub(crate) fn forget_usage_edit(&self) {
+        self.progress.borrow_mut().request.usage_edit = None;
     }
 
     pub(crate) fn mark_undecodable(&self) {
@@ -137,7 +177,7 @@ impl ActiveCall {
 
 impl Drop for ActiveCall {
     fn drop(&mut self) {
-        self.settle(Ending::Interrupted(
+        self.settle(Ending::Abandoned(
             "the program disconnected before the reply ended",
         ));
     }
@@ -148,7 +188,7 @@ impl CallProgress {
         let Some(mut record) = self.record.take() else {
             return;
         };
-        let usage = self.usage(ending);
+        let usage = self.usage(ending, record.first_token_us);
         (record.metering, record.tokens) = match usage {
             ReplyUsage::Reported(tokens) => (CallMetering::Reported, tokens),
             ReplyUsage::Estimated(tokens) => (CallMetering::Estimated, tokens),
@@ -176,7 +216,7 @@ impl CallProgress {
         meter.end(record.id.number, Some(record));
     }
 
-    fn usage(&self, ending: Ending<'_>) -> ReplyUsage {
+    fn usage(&self, ending: Ending<'_>, first_token_us: Option<u64>) -> ReplyUsage {
         match self.status {
             None if !self.is_delivered.get() => ReplyUsage::Reported(TokenCounts::default()),
             Some(status) if !status.is_success() => {
@@ -186,6 +226,15 @@ impl CallProgress {
                 ReplyUsage::Unmetered("Prism cannot meter this request")
             }
             _ if self.is_undecodable => ReplyUsage::Unmetered("the reply cannot be decompressed"),
+            _ if matches!(ending, Ending::Abandoned(_)) => {
+                let until_output = first_token_us.map(Duration::from_micros);
+                let times = ServerTimes {
+                    until_output: until_output.unwrap_or_else(|| self.sent_at.elapsed()),
+                    since_report: self.reported_at.elapsed(),
+                };
+                let price = self.price.as_ref();
+                self.reader.abandoned_usage(&self.request, price, times)
+            }
             _ => self.reader.usage(&self.request, ending == Ending::Complete),
         }
     }
@@ -197,12 +246,21 @@ impl CallProgress {
         operation: ModelOperation,
     ) -> Option<String> {
         let note = match (usage, self.reader.error(), ending) {
-            (ReplyUsage::Unmetered(reason), ..) | (_, None, Ending::Interrupted(reason)) => reason,
+            (ReplyUsage::Unmetered(reason), ..)
+            | (_, None, Ending::Interrupted(reason) | Ending::Abandoned(reason)) => reason,
             (_, Some(error), _) => return Some(format!("the server reported `{error}`")),
+            (ReplyUsage::Estimated(_), ..)
+                if self.reader.reported().is_some_and(|it| it.input == 0) =>
+            {
+                "the server reported zero input tokens"
+            }
             (ReplyUsage::Estimated(_), ..) if operation == ModelOperation::Embeddings => {
                 "the server reports no usage for embeddings"
             }
             (ReplyUsage::Estimated(_), ..) => "the stream ended before its last event",
+            (ReplyUsage::Reported(_), ..) if self.is_abandoned => {
+                "the program disconnected, and the server finished the call"
+            }
             (ReplyUsage::Reported(_), ..) => return None,
         };
         Some(note.to_owned())

@@ -64,6 +64,32 @@ impl Decoder {
         };
         Ok(take(&mut output.data))
     }
+
+    /// Decodes a whole body, and fails if its end is missing.
+    pub(crate) fn decode_whole(mut self, body: &[u8]) -> io::Result<Vec<u8>> {
+        let decoded = self.decode(body)?;
+        let is_complete = match &mut self {
+            _ if body.is_empty() => true,
+            Self::Gzip(decoder) => decoder.try_finish().is_ok(),
+            // Only a decoder that has reached its end takes no more input.
+            Self::Deflate(decoder) => matches!(decoder.write(&[0]), Ok(0)),
+            Self::Zstd(_) => has_only_whole_frames(body),
+        };
+        let truncated = || {
+            io::Error::new(
+                io::ErrorKind::UnexpectedEof,
+                "its end is missing or corrupt",
+            )
+        };
+        is_complete.then_some(decoded).ok_or_else(truncated)
+    }
+}
+
+fn has_only_whole_frames(mut rest: &[u8]) -> bool {
+    while let Ok(len @ 1..) = zstd::zstd_safe::find_frame_compressed_size(rest) {
+        rest = rest.get(len..).unwrap_or_default();
+    }
+    rest.is_empty()
 }
 
 pub(crate) struct Output {

@@ -52,6 +52,10 @@ impl Journal {
         }
     }
 
+    pub(crate) fn is_open(&self) -> bool {
+        self.segment.is_some()
+    }
+
     pub(crate) fn sent(&mut self, number: u64, reserved: Reservation) -> io::Result<()> {
         let written = self.append(&JournalEntry::Sent(number, reserved));
         self.sent.insert(number, reserved);

@@ -3,6 +3,7 @@
 
 #![forbid(unsafe_code)]
 
+mod abandoned;
 mod admission;
 mod api;
 mod body;
@@ -19,7 +20,9 @@ mod meter;
 mod request;
 mod response;
 mod settings;
+mod usage_option;
 
+pub use abandoned::AbandonedReply;
 pub use body::{BoxedBody, BoxedError};
 pub use capture::KEPT_BYTES_MAX;
 pub use journal_entry::{JournalEntry, SEGMENT_BYTES};

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
 use std::path::PathBuf;
 use std::rc::Rc;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full};
@@ -28,9 +28,21 @@ use crate::connection::HubConnection;
 use crate::journal::Journal;
 use crate::ledger::Ledger;
 use crate::request::{self, BufferedBody, RequestBuffers};
-use crate::{BoxedBody, BoxedError, CallRequest, MeterIdentity, MeterSettings, response};
+use crate::usage_option::{AppliedEdit, EditedRequest, send_with_fallback};
+use crate::{
+    AbandonedReply, BoxedBody, BoxedError, CallRequest, MeterIdentity, MeterSettings, response,
+};
 
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
+/// A longer wait for admission is noted in the record, whose latency does not include it.
+const NOTED_WAIT: Duration = Duration::from_secs(2);
+
+/// The request for the server, its admitted call unless it is free, and a copy if Prism edited it.
+type PreparedRequest = (
+    Request<BoxedBody>,
+    Option<ActiveCall>,
+    Option<Box<EditedRequest>>,
+);
 
 /// The meter of one run.
 pub struct Meter {
@@ -90,28 +102,27 @@ impl Meter {
     }
 
     /// Handles one request to the origin of `settings.apis[api]`: adds the key, asks the hub, calls
-    /// `send` at most once, and meters the response.
-    pub async fn call(
+    /// `send`, and meters the response. `abandoned` belongs to the request's connection.
+    pub async fn call<'a>(
         self: &Rc<Self>,
         api: usize,
         request: Request<impl Body<Data = Bytes, Error: Into<BoxedError>> + 'static>,
-        send: impl AsyncFnOnce(Request<BoxedBody>) -> Result<Response<BoxedBody>, BoxedError>,
+        send: impl AsyncFnMut(Request<BoxedBody>) -> Result<Response<BoxedBody>, BoxedError> + 'a,
+        abandoned: &AbandonedReply<'a>,
     ) -> Response<BoxedBody> {
-        let api = &self.apis[api];
-        let (request, call) = match Box::pin(self.prepare(api, request.map(BoxedBody::new))).await {
+        let prepared = self.prepare(&self.apis[api], request.map(BoxedBody::new));
+        let (request, call, edited) = match Box::pin(prepared).await {
             Ok(prepared) => prepared,
-            Err(error) => return api.error_response(&error),
+            Err(error) => return self.apis[api].error_response(&error),
         };
-        match send(request).await {
-            Ok(response) => response::pass(api, response, call),
-            Err(error) => {
-                let message = format!(
-                    "{} sent no response ({error}); check that the server runs",
-                    api.server
-                );
-                call.inspect(|it| it.fail(502, &message));
-                api.error_response(&ErrorReply::new(502, "server_unreachable", message))
-            }
+        let (meter, watch) = (self.clone(), call.as_ref().map(ActiveCall::watch));
+        let response = Box::pin(async move {
+            let sent = send_with_fallback(send, request, edited.zip(call.as_ref())).await;
+            response::pass_or_fail(&meter.apis[api], sent, call)
+        });
+        match watch {
+            Some(watch) => abandoned.guard(response, watch).await,
+            None => response.await,
         }
     }
 
@@ -121,7 +132,7 @@ impl Meter {
         for call in sent {
             call.borrow_mut().settle(
                 self,
-                Ending::Interrupted("the run ended before the reply did"),
+                Ending::Abandoned("the run ended before the reply did"),
             );
         }
         self.ledger.borrow_mut().journal.close();
@@ -132,12 +143,11 @@ impl Meter {
         }
     }
 
-    /// Returns the request for the server and, unless it is free, its admitted call.
     async fn prepare(
         self: &Rc<Self>,
         api: &Api,
         request: Request<BoxedBody>,
-    ) -> Result<(Request<BoxedBody>, Option<ActiveCall>), ErrorReply> {
+    ) -> Result<PreparedRequest, ErrorReply> {
         let (mut parts, mut body) = request.into_parts();
         if parts
             .headers
@@ -150,7 +160,7 @@ impl Meter {
             return Err(ErrorReply::new(426, "websocket_unsupported", message));
         }
         let mut record = self.new_record(api);
-        let (endpoint, request, buffered) =
+        let (endpoint, request, buffered, edit) =
             match self.read(api, &mut parts, &mut body, &mut record).await {
                 Ok(read) => read,
                 Err(error) => {
@@ -161,7 +171,7 @@ impl Meter {
             };
         if endpoint == Endpoint::Free {
             let body = BoxedBody::new(Full::new(Bytes::from_owner(buffered)));
-            return Ok((Request::from_parts(parts, body), None));
+            return Ok((Request::from_parts(parts, body), None, None));
         }
         if !request.is_meterable {
             record.message = Some(format!(
@@ -172,9 +182,14 @@ impl Meter {
         }
         let call = self.begin(api, record, request, &buffered).await?;
         let is_delivered = call.delivery_flag();
-        let body =
-            Full::new(Bytes::from_owner(buffered)).inspect_frame(move |_| is_delivered.set(true));
-        Ok((Request::from_parts(parts, BoxedBody::new(body)), Some(call)))
+        let body = Bytes::from_owner(buffered);
+        let edited = edit.map(|edit| {
+            let (head, body) = (parts.clone(), body.clone());
+            Box::new(EditedRequest { head, body, edit })
+        });
+        let body = Full::new(body).inspect_frame(move |_| is_delivered.set(true));
+        let request = Request::from_parts(parts, BoxedBody::new(body));
+        Ok((request, Some(call), edited))
     }
 
     /// Reads and checks a request, and changes it into the one for the server.
@@ -184,17 +199,17 @@ impl Meter {
         parts: &mut Parts,
         body: &mut BoxedBody,
         record: &mut ModelCall,
-    ) -> Result<(Endpoint, ModelRequest, BufferedBody), ErrorReply> {
+    ) -> Result<(Endpoint, ModelRequest, BufferedBody, Option<AppliedEdit>), ErrorReply> {
         let target = api.target(parts)?;
         record.operation = target.endpoint.operation();
         let mut buffered = self.buffers.read(&parts.headers, body).await?;
-        let request = ModelRequest::read(&target.endpoint, &buffered.data)?;
+        let mut request = ModelRequest::read(&target.endpoint, &buffered.data)?;
+        request.is_stream |= target.is_stream;
         record.model.clone_from(&request.model);
-        if let Some(edit) = &request.usage_edit {
-            buffered.data.splice(edit.range.clone(), edit.text.bytes());
-        }
+        let edit = request.usage_edit.as_ref();
+        let edit = edit.map(|edit| AppliedEdit::apply(edit, &mut buffered.data));
         api.rewrite(parts, &target, buffered.data.len())?;
-        Ok((target.endpoint, request, buffered))
+        Ok((target.endpoint, request, buffered, edit))
     }
 
     async fn begin(
@@ -211,6 +226,7 @@ impl Meter {
             bounds: request.bounds,
             is_meterable: request.is_meterable,
         };
+        let asked_at = Instant::now();
         let mut decision = self.admit(question).await;
         record.id.number = decision.number;
         record.context = std::mem::take(&mut decision.context);
@@ -223,12 +239,19 @@ impl Meter {
             .borrow_mut()
             .journal
             .sent(decision.number, decision.reserved);
-        if let (Err(error), true) = (written, decision.is_limited || self.hub.is_closing()) {
-            // After a crash, nothing would charge this call to its limit.
+        if let Err(error) = written {
+            // If the hub missed the call's end, nothing would count it.
             let message = format!(
-                "a limit applies, but the node cannot record the call ({error}); check the disk of its data directory"
+                "the node cannot record the call ({error}); check the disk of its data directory"
             );
             return Err(self.refuse(record, ErrorReply::new(503, "unavailable", message)));
+        }
+        let waited = asked_at.elapsed();
+        if decision.is_limited && waited >= NOTED_WAIT && record.message.is_none() {
+            let (seconds, tokens) = (waited.as_secs(), decision.reserved.tokens);
+            record.message = Some(format!(
+                "it waited {seconds} s for a limit, and reserved {tokens} tokens; a lower `max_tokens` lets more calls run at once"
+            ));
         }
         let capture = api.keeps_bodies.then(|| Capture::of(&body.data));
         Ok(ActiveCall::begin(

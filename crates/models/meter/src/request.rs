@@ -68,8 +68,8 @@ impl RequestBuffers {
                 buffered.data.extend_from_slice(&chunk);
             }
         }
-        if let Some(mut decoder) = decoder {
-            buffered.data = decoder.decode(&buffered.data).map_err(|error| {
+        if let Some(decoder) = decoder {
+            buffered.data = decoder.decode_whole(&buffered.data).map_err(|error| {
                 if error.kind() == ErrorKind::FileTooLarge {
                     return too_large();
                 }

@@ -39,11 +39,26 @@ struct MeteredBody {
     has_ended: bool,
 }
 
-pub(crate) fn pass(
+/// Returns the server's response, or an error for the program if there is none.
+pub(crate) fn pass_or_fail(
     api: &Api,
-    response: Response<BoxedBody>,
+    sent: Result<Response<BoxedBody>, BoxedError>,
     call: Option<ActiveCall>,
 ) -> Response<BoxedBody> {
+    match sent {
+        Ok(response) => pass(api, response, call),
+        Err(error) => {
+            let message = format!(
+                "{} sent no response ({error}); check that the server runs",
+                api.server
+            );
+            call.inspect(|it| it.fail(502, &message));
+            api.error_response(&ErrorReply::new(502, "server_unreachable", message))
+        }
+    }
+}
+
+fn pass(api: &Api, response: Response<BoxedBody>, call: Option<ActiveCall>) -> Response<BoxedBody> {
     let (mut parts, body) = response.into_parts();
     api.mask_headers(&mut parts.headers);
     let hides_usage = call.as_ref().is_some_and(|it| it.respond(parts.status));

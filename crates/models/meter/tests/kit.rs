@@ -13,8 +13,8 @@ use http_body_util::{BodyExt, Full};
 use hyper::body::{Body, Frame};
 use hyper::{Request, Response};
 use prism_meter::{
-    BoxedBody, BoxedError, CallDecision, CallRequest, JournalEntry, Meter, MeterSettings,
-    MeteredApi, ToHub,
+    AbandonedReply, BoxedBody, BoxedError, CallDecision, CallRequest, JournalEntry, Meter,
+    MeterSettings, MeteredApi, ToHub,
 };
 use prism_types::model::{
     CallContext, MeterSnapshot, ModelApi, ModelCall, ModelPrice, ModelProvider, ModelSpend,
@@ -110,11 +110,14 @@ impl Rig {
     ) -> JoinHandle<Response<BoxedBody>> {
         let meter = self.meter.clone();
         spawn_local(async move {
-            let send = async |request: Request<BoxedBody>| {
+            let mut response = Some(response);
+            let send = async move |request: Request<BoxedBody>| {
                 request.into_body().collect().await?;
-                Ok(response)
+                Ok(response.take().unwrap())
             };
-            meter.call(0, request, send).await
+            meter
+                .call(0, request, send, &AbandonedReply::default())
+                .await
         })
     }
 
@@ -137,7 +140,10 @@ impl Rig {
             )));
             Ok(reply(200, REPLY))
         };
-        let response = self.meter.call(api, request, send).await;
+        let response = self
+            .meter
+            .call(api, request, send, &AbandonedReply::default())
+            .await;
         let status = response.status().as_u16();
         text(response).await;
         (status, seen.take())

@@ -3,10 +3,10 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
-use prism_meter::{CallDecision, JournalEntry, KEPT_BYTES_MAX};
+use prism_meter::{JournalEntry, KEPT_BYTES_MAX};
 use serde_json::json;
 
-use crate::kit::{CHAT, COST, KEY, REPLY, Rig, STREAM, chat, grant, reply, run, streamed, text};
+use crate::kit::{CHAT, COST, KEY, REPLY, Rig, STREAM, chat, reply, run, streamed, text};
 
 #[test]
 fn totals_of_parallel_calls_are_exact() {
@@ -48,25 +48,30 @@ fn the_newest_segment_has_the_lock_and_the_whole_state() {
 }
 
 #[test]
-fn an_unwritable_journal_stops_only_calls_under_a_limit_and_catches_up() {
+fn calls_are_refused_while_the_journal_cannot_be_written() {
+    run(async {
+        let rig = Rig::unlimited(false).await;
+        fs::write(rig.dir.path().join("journal"), "").unwrap();
+        assert!(matches!(rig.forward(0, chat(CHAT)).await, (503, None)));
+        fs::remove_file(rig.dir.path().join("journal")).unwrap();
+        assert_eq!(rig.forward(0, chat(CHAT)).await.0, 200);
+        let spent = rig.only_record().1;
+        assert_eq!((spent.calls, spent.cost), (1, COST));
+    });
+}
+
+#[test]
+fn a_meter_without_a_journal_waits_for_the_hub_that_may_have_forgotten_it() {
     run(async {
         let rig = Rig::new(false);
-        rig.accept().await.0.answer_all(|request| CallDecision {
-            is_limited: request.model != "m",
-            ..grant(request)
-        });
+        let (mut hub, _) = rig.accept().await;
         fs::write(rig.dir.path().join("journal"), "").unwrap();
-        assert_eq!(rig.forward(0, chat(CHAT)).await.0, 200);
-        assert!(matches!(
-            rig.forward(0, chat(r#"{"model":"limited"}"#)).await,
-            (503, None)
-        ));
+        tokio::join!(rig.forward(0, chat(CHAT)), hub.grant_next());
         fs::remove_file(rig.dir.path().join("journal")).unwrap();
-        rig.meter.close().await;
-        let [JournalEntry::Header { spent, sent, .. }] = &rig.journal()[..] else {
-            panic!("expected only a header");
-        };
-        assert_eq!((spent.cost, sent.len()), (COST, 0));
+        drop(hub);
+        let call = rig.start(chat(CHAT), reply(200, REPLY));
+        rig.accept().await.0.answer_all(crate::hub::refuse);
+        assert_eq!(call.await.unwrap().status(), 402);
     });
 }
 

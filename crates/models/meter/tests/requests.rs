@@ -80,6 +80,23 @@ fn a_compressed_request_is_sent_decoded_and_asks_for_usage() {
 }
 
 #[test]
+fn a_truncated_compressed_request_is_not_sent_to_any_endpoint() {
+    run(async {
+        let rig = Rig::unlimited(false).await;
+        for encoding in ["gzip", "deflate", "zstd"] {
+            let bytes = compress(encoding, CHAT.as_bytes());
+            for len in 1..=bytes.len() {
+                let request = post("/v1/files", &bytes[..len]);
+                let request = with(request, "content-encoding", encoding);
+                let expected = if len < bytes.len() { 400 } else { 200 };
+                let status = rig.forward(0, request).await.0;
+                assert_eq!(status, expected, "{encoding}, {len} bytes");
+            }
+        }
+    });
+}
+
+#[test]
 fn a_bad_request_is_recorded_and_not_sent() {
     run(async {
         let rig = Rig::unlimited(false).await;

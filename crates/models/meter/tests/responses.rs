@@ -4,7 +4,7 @@ use std::io::Write;
 
 use http_body_util::BodyExt;
 use hyper::{Request, Response};
-use prism_meter::BoxedBody;
+use prism_meter::{AbandonedReply, BoxedBody};
 use prism_types::model::{CallMetering, NanoUsd};
 
 use crate::kit::{
@@ -184,24 +184,19 @@ fn an_error_costs_nothing_and_does_not_reveal_the_key() {
 }
 
 #[test]
-fn an_interrupted_stream_is_estimated() {
+fn a_stream_that_the_server_breaks_off_is_estimated_from_its_bytes() {
     run(async {
-        for server_fails in [false, true] {
-            let (rig, (feed, response)) = (Rig::unlimited(false).await, streamed());
-            let mut response = rig.call(STREAM, response).await;
-            feed.send(TEXT);
-            next_chunk(&mut response).await;
-            if server_fails {
-                feed.fail();
-                assert!(response.frame().await.unwrap().is_err());
-            }
-            drop(response);
-            let call = rig.only_record().0;
-            assert_eq!(
-                (call.metering, call.tokens.input, call.tokens.output),
-                (CallMetering::Estimated, 7, 3)
-            );
-        }
+        let (rig, (feed, response)) = (Rig::unlimited(false).await, streamed());
+        let mut response = rig.call(STREAM, response).await;
+        feed.send(TEXT);
+        next_chunk(&mut response).await;
+        feed.fail();
+        assert!(response.frame().await.unwrap().is_err());
+        let call = rig.only_record().0;
+        assert_eq!(
+            (call.metering, call.tokens.input, call.tokens.output),
+            (CallMetering::Estimated, 7, 3)
+        );
     });
 }
 
@@ -216,7 +211,9 @@ fn a_call_without_a_response_costs_its_input_only_if_the_server_got_it() {
                 }
                 Err("connection closed".into())
             };
-            assert_eq!(rig.meter.call(0, chat(CHAT), send).await.status(), 502);
+            let abandoned = AbandonedReply::default();
+            let response = rig.meter.call(0, chat(CHAT), send, &abandoned).await;
+            assert_eq!(response.status(), 502);
             let (call, spent) = rig.only_record();
             assert_eq!((call.status, spent.tokens()), (Some(502), tokens));
         }
@@ -224,22 +221,24 @@ fn a_call_without_a_response_costs_its_input_only_if_the_server_got_it() {
 }
 
 #[test]
-fn a_call_that_is_dropped_before_its_response_is_estimated() {
+fn a_stream_is_sent_again_unchanged_only_if_the_server_rejects_the_usage_option() {
     run(async {
-        let (rig, delivered) = (Rig::unlimited(false).await, tokio::sync::Notify::new());
-        let send = async |request: Request<BoxedBody>| {
-            request.collect().await?;
-            delivered.notify_one();
-            std::future::pending().await
-        };
-        tokio::select! {
-            _ = rig.meter.call(0, chat(CHAT), send) => panic!("the server does not respond"),
-            () = delivered.notified() => {}
+        let stream = format!("{TEXT}{USAGE}{DONE}");
+        for (error, expected) in [("extra field stream_options", &*stream), ("long", "long")] {
+            let rig = Rig::unlimited(false).await;
+            let send = async |request: Request<BoxedBody>| {
+                let (head, body) = request.into_parts();
+                let body = body.collect().await?.to_bytes();
+                assert_eq!(head.headers["content-length"], body.len().to_string());
+                Ok(match body == STREAM {
+                    true => reply(200, &stream),
+                    false => reply(422, error),
+                })
+            };
+            let abandoned = AbandonedReply::default();
+            let response = rig.meter.call(0, chat(STREAM), send, &abandoned).await;
+            assert_eq!(text(response).await, expected);
+            assert_eq!(rig.only_record().1.calls, 1);
         }
-        let call = rig.only_record().0;
-        assert_eq!(
-            (call.metering, call.status),
-            (CallMetering::Estimated, None)
-        );
     });
 }

@@ -11,10 +11,11 @@ use bytes::Bytes;
 use http_body_util::Full;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 use hyper::header::{CONTENT_LENGTH, CONTENT_TYPE, TRANSFER_ENCODING};
+use hyper::service::service_fn;
 use hyper::upgrade::OnUpgrade;
 use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
-use prism_meter::BoxedBody;
+use prism_meter::{AbandonedReply, BoxedBody};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::access::{HostAccess, Refusal};
@@ -41,7 +42,8 @@ pub(crate) async fn proxy_connection(
 ) -> BoxedResult<()> {
     let (upstream, mut task) = Upstream::new(relay, route, verified_host, server).await?;
     let (upstream, upgrades) = (&upstream, &Upgrades::default());
-    let service = hyper::service::service_fn(|request| respond(upstream, upgrades, request));
+    let abandoned = &AbandonedReply::default();
+    let service = service_fn(|request| respond(upstream, (upgrades, abandoned), request));
     let is_metered = !route.apis.is_empty();
     let mut builder = hyper::server::conn::http1::Builder::new();
     builder
@@ -54,20 +56,22 @@ pub(crate) async fn proxy_connection(
     if let Some(max) = route.buffer_max() {
         builder.max_buf_size(max);
     }
-    let mut downstream = pin!(
-        builder
-            .serve_connection(TokioIo::new(client), service)
-            .with_upgrades()
-    );
-    tokio::select! {
-        biased;
-        done = &mut downstream => done?,
-        // A model API's client keeps its connection, because its next call dials again.
-        _ = task.join_next(), if !is_metered => {
-            downstream.as_mut().graceful_shutdown();
-            downstream.await?;
+    let served = async {
+        let downstream = builder.serve_connection(TokioIo::new(client), service);
+        let mut downstream = pin!(downstream.with_upgrades());
+        tokio::select! {
+            biased;
+            done = &mut downstream => done,
+            // A model API's client keeps its connection, because its next call dials again.
+            _ = task.join_next(), if !is_metered => {
+                downstream.as_mut().graceful_shutdown();
+                downstream.await
+            }
         }
     }
+    .await;
+    abandoned.finish().await;
+    served?;
     if let Some((client, server)) = upgrades.take() {
         tokio::io::copy_bidirectional(
             &mut TokioIo::new(client.await?),
@@ -78,9 +82,9 @@ pub(crate) async fn proxy_connection(
     Ok(())
 }
 
-async fn respond(
-    upstream: &Upstream<'_>,
-    upgrades: &Upgrades,
+async fn respond<'a>(
+    upstream: &'a Upstream<'_>,
+    (upgrades, abandoned): (&Upgrades, &AbandonedReply<'a>),
     request: Request<Incoming>,
 ) -> BoxedResult<Response<BoxedBody>> {
     let (relay, (mut head, body)) = (upstream.relay, request.into_parts());
@@ -90,8 +94,9 @@ async fn respond(
     match (access, &relay.meter) {
         (Ok(HostAccess::Metered(apis)), Some(meter)) => {
             let api = meter.select(&apis, &head);
-            let send = async |request| forward(upstream, request).await;
-            Ok(meter.call(api, Request::from_parts(head, body), send).await)
+            let send = async move |request| forward(upstream, request).await;
+            let request = Request::from_parts(head, body);
+            Ok(meter.call(api, request, send, abandoned).await)
         }
         (Ok(HostAccess::Metered(_)), None) => refuse(&Refusal::Host),
         (Ok(HostAccess::Open | HostAccess::Filtered), _) => {

@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use prism_types::image_build::{BuildBase, BuildOutput, StageRoot, StepOutcome};
 use prism_types::metering::{MeterReading, MeteredRun};
-use prism_types::model::{CallQuery, MeterSnapshot, ModelCall};
+use prism_types::model::{CallList, CallQuery, MeterSnapshot};
 use prism_types::workload_metrics::{MetricSample, TrafficReport};
 use prism_types::{Id, InstanceId, TimeMs, WorkloadId};
 
@@ -184,7 +184,7 @@ node_calls! {
     /// node with data format 5.
     ReadModelMeters -> Vec<MeterSnapshot>, since STREAMS;
     /// Lists the records of the model calls that were made on the node, newest first.
-    ListModelCalls { query: Box<CallQuery> } -> Vec<ModelCall>, since STREAMS;
+    ListModelCalls { query: Box<CallQuery> } -> CallList, since STREAMS;
 }
 
 impl NodeRequest {

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use prism_agents::{AgentChange, AgentRecord, Record, RecordKey};
-use prism_types::{AgentId, Id, InstanceId, JobId, Name, NodeId, TimeMs};
+use prism_types::{AgentId, Id, InstanceId, JobId, Name, NodeId, RolloutPhase, TimeMs};
 
 use super::record::{MeterOwner, ModelAttribution};
 use crate::{
     AgentStateChange, Change, InstanceChange, InstanceRecord, Job, JobChange, ModelChange, Parent,
-    State, WorkKind, WorkloadRecordChange,
+    State, WorkKind, WorkloadRecord, WorkloadRecordChange,
 };
 
 impl State {
@@ -22,23 +22,26 @@ impl State {
         if let Some(mark) = self.models.marks.get(&meter) {
             return (mark.node == node).then(|| mark.attribution.clone());
         }
+        let past = self.models.owners.get(&owner);
+        let was_there = past.is_some_and(|it| it.nodes.contains(&node));
         if let Some(instance) = self.instance(InstanceId(owner)) {
-            let is_there = instance.node.or(instance.disk_node) == Some(node);
-            return self.instance_attribution_of(instance).filter(|_| is_there);
+            let is_known = was_there || host_of(instance) == Some(node);
+            return self.instance_attribution_of(instance).filter(|_| is_known);
         }
-        let past = self.models.owners.get(&owner)?;
-        let attribution = match &past.removed {
+        let attribution = match &past?.removed {
             Some((_, attribution)) => Some(attribution.clone()),
             None => self.job_attribution_of(self.job(JobId(owner))?),
         };
-        attribution.filter(|_| past.nodes.contains(&node))
+        attribution.filter(|_| was_there)
     }
 
     fn job_attribution_of(&self, job: &Job) -> Option<ModelAttribution> {
         let id = job.id().0;
-        let agent = self.models.owners.get(&id)?.agent;
+        let past = self.models.owners.get(&id)?;
         let namespace = &job.spec().namespace;
-        Some(self.attribute(namespace, id, WorkKind::Task, Some(id), agent))
+        let mut attribution = self.attribute(namespace, id, WorkKind::Task, Some(id), past.agent);
+        attribution.agent_type = attribution.agent_type.or_else(|| past.agent_type.clone());
+        Some(attribution)
     }
 
     fn instance_attribution_of(&self, instance: &InstanceRecord) -> Option<ModelAttribution> {
@@ -87,7 +90,7 @@ impl State {
         root.map_or(work, |it| it.id.0)
     }
 
-    /// Records where `changes` place metered jobs, and follows their removals of work.
+    /// Records where `changes` place metered work, and follows their removals of work.
     pub(crate) fn model_changes(&self, changes: &[Change], now: TimeMs) -> Vec<Change> {
         let (mut out, mut owners) = (Vec::new(), BTreeMap::<Id, MeterOwner>::new());
         if !self.records_model_usage() {
@@ -98,7 +101,10 @@ impl State {
                 Change::Job(JobChange::Added(job, spec))
                     if !spec.attached.0.model_apis.is_empty() =>
                 {
-                    owners.entry(job.id.0).or_default().agent = submitting_agent(changes, job.id);
+                    let past = owners.entry(job.id.0).or_default();
+                    past.agent = submitting_agent(changes, job.id);
+                    let agent = past.agent.and_then(|id| self.agents.agent(id));
+                    past.agent_type = agent.and_then(|it| self.root_type(it));
                 }
                 Change::Job(JobChange::Slots { job, node, .. }) => {
                     let past = self.models.owners.get(&job.0);
@@ -113,6 +119,11 @@ impl State {
                     owners.extend(self.removed_job(job.id, now));
                     self.remove_model_work(job.id.0, &mut out);
                 }
+                Change::Instance(InstanceChange::Put(new)) => {
+                    if let Some((id, past)) = self.moved_instance(new) {
+                        owners.entry(id).or_insert(past);
+                    }
+                }
                 Change::Instance(InstanceChange::Removed(id)) => {
                     let instance = self.instance(*id);
                     owners.extend(instance.and_then(|it| self.removed_instance(it, now)));
@@ -126,7 +137,9 @@ impl State {
                 Change::Agent(AgentStateChange::Table(AgentChange::Remove(RecordKey::Agent(
                     id,
                 )))) => self.remove_model_work(id.0, &mut out),
-                Change::Workload(WorkloadRecordChange::Put(workload)) => {
+                Change::Workload(WorkloadRecordChange::Put(workload))
+                    if self.is_past_rollback(workload) =>
+                {
                     self.remove_outdated_budget(workload.id.0, &mut out);
                 }
                 Change::Agent(AgentStateChange::Table(AgentChange::Put(Record::Agent(agent)))) => {
@@ -148,12 +161,33 @@ impl State {
     }
 
     fn removed_instance(&self, instance: &InstanceRecord, now: TimeMs) -> Option<(Id, MeterOwner)> {
-        let past = MeterOwner {
-            removed: Some((now, self.instance_attribution_of(instance)?)),
-            nodes: [instance.node.or(instance.disk_node)?].into(),
-            agent: None,
-        };
-        Some((instance.id.0, past))
+        let attribution = self.instance_attribution_of(instance)?;
+        let mut past = self.past_with_host(instance);
+        past.removed = Some((now, attribution));
+        (!past.nodes.is_empty()).then_some((instance.id.0, past))
+    }
+
+    fn moved_instance(&self, new: &InstanceRecord) -> Option<(Id, MeterOwner)> {
+        let old = self.instance(new.id)?;
+        let has_left = host_of(old).is_some_and(|node| host_of(new) != Some(node));
+        let is_metered = !old.spec.attached.model_apis.is_empty();
+        (has_left && is_metered).then(|| (old.id.0, self.past_with_host(old)))
+    }
+
+    fn past_with_host(&self, instance: &InstanceRecord) -> MeterOwner {
+        let past = self.models.owners.get(&instance.id.0);
+        let mut past = past.cloned().unwrap_or_default();
+        past.nodes.extend(host_of(instance));
+        past
+    }
+
+    /// Whether `new` completes the current revision or replaces it at a user's request. Until then,
+    /// an automatic rollback can return to the earlier spec, and must find its override.
+    fn is_past_rollback(&self, new: &WorkloadRecord) -> bool {
+        let old = self.workload(new.id);
+        let is_replaced = old.is_some_and(|it| it.revision != new.revision);
+        new.rollout.phase == RolloutPhase::Complete
+            || (is_replaced && new.rollout.failure.is_none())
     }
 
     /// Removes an override that a change of the spec has ended. Otherwise it would apply again if
@@ -173,6 +207,10 @@ impl State {
             out.push(ModelChange::Budget(work, None).into());
         }
     }
+}
+
+fn host_of(instance: &InstanceRecord) -> Option<NodeId> {
+    instance.node.or(instance.disk_node)
 }
 
 fn submitting_agent(changes: &[Change], job: JobId) -> Option<AgentId> {

@@ -1,10 +1,12 @@
 //! Commands on the totals, budgets and prices of model calls.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use prism_types::model::{ModelBudget, ModelPrice};
-use prism_types::{AgentId, Id, Reason, Rejection};
+use prism_types::{AgentId, Id, NodeId, Reason, Rejection};
 
 use super::record::{BudgetOverride, MeterReport};
-use super::{charge, compact, pauses};
+use super::{charge, compact, pauses, removed_work};
 use crate::access::audit::{AuditSubject, with_namespace};
 use crate::area::AreaCommand;
 use crate::decide::draft::ChangeBuilder;
@@ -34,6 +36,9 @@ pub enum ModelCommand {
     PauseAgent(AgentId),
     /// Ends such a pause if none is spent.
     ContinueAgent(AgentId),
+    /// Forgets removed work that no node can report on. For each node that was just read, has the
+    /// jobs and instances that still have a meter there.
+    ReleaseOwners(BTreeMap<NodeId, BTreeSet<Id>>),
     /// Merges old rows and removes obsolete records. Monthly totals do not change.
     Compact {
         /// Above this many rows, recent days are merged too, and then nodes.
@@ -52,6 +57,7 @@ impl AreaCommand for ModelCommand {
             Self::Record(reports) => charge::record(d, reports),
             Self::PauseAgent(id) => pauses::pause(d, *id),
             Self::ContinueAgent(id) => pauses::lift(d, *id),
+            Self::ReleaseOwners(metered) => removed_work::release(d, metered),
             Self::Compact { max_rows } => compact::compact(d, *max_rows),
         }
         Ok(Reply::Ok)

@@ -1,11 +1,11 @@
 //! Bounds the records of metered model calls.
 
-use prism_types::{InstanceId, Millis};
+use prism_types::{InstanceId, Millis, NodeState};
 
 use super::charge::ModelCharges;
 use super::record::MeterMark;
 use crate::decide::draft::ChangeBuilder;
-use crate::ledger::compact::{ATTRIBUTION_RETENTION, BATCH_MAX, rows_to_merge};
+use crate::ledger::compact::{BATCH_MAX, rows_to_merge};
 use crate::{ModelChange, State, UsageDate};
 
 /// How long after its last change a mark waits for reports about removed work.
@@ -28,21 +28,21 @@ pub(super) fn compact(d: &mut ChangeBuilder<'_>, max_rows: usize) {
     for (key, _) in past_types.take(BATCH_MAX) {
         d.push(ModelChange::TypeTotal(key.clone(), None));
     }
-    let expired = table.owners.iter().filter(
-        |(_, past)| matches!(past.removed, Some((at, _)) if now.since(at) > ATTRIBUTION_RETENTION),
-    );
-    for (id, _) in expired.take(BATCH_MAX) {
-        d.push(ModelChange::Owner(*id, None));
-    }
     remove_marks(d);
 }
 
 /// A node may repeat a report days later, so a mark is kept for as long as that report would count
-/// again from zero. Only a flood of final marks shortens this time.
+/// again from zero. Only a flood of final marks shortens this time, and not for an offline node,
+/// which may have missed its receipt.
 fn remove_marks(d: &mut ChangeBuilder<'_>) {
     let (state, now) = (d.state, d.now);
     let marks = state.models.marks.iter();
-    let mut ended = Vec::from_iter(marks.filter(|(_, it)| it.is_final || is_orphaned(state, it)));
+    let has_ended = |mark: &MeterMark| match state.node(mark.node) {
+        Some(node) if node.record().state == NodeState::Offline => is_orphaned(state, mark),
+        Some(_) => mark.is_final || is_orphaned(state, mark),
+        None => true,
+    };
+    let mut ended = Vec::from_iter(marks.filter(|(_, mark)| has_ended(mark)));
     ended.sort_by_key(|(_, mark)| mark.updated);
     let excess = ended.len().saturating_sub(FINAL_MARKS_KEPT);
     let obsolete = ended.into_iter().enumerate().filter(|(index, (_, mark))| {
@@ -55,9 +55,8 @@ fn remove_marks(d: &mut ChangeBuilder<'_>) {
     }
 }
 
-/// Whether the meter's node or owner is gone, so that only this mark lets its reports count.
+/// Whether the meter's owner is gone, so that only this mark lets its reports count.
 fn is_orphaned(state: &State, mark: &MeterMark) -> bool {
-    let has_owner = state.instance(InstanceId(mark.owner)).is_some()
-        || state.models.owners.contains_key(&mark.owner);
-    !has_owner || state.node(mark.node).is_none()
+    state.instance(InstanceId(mark.owner)).is_none()
+        && !state.models.owners.contains_key(&mark.owner)
 }

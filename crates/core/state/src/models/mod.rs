@@ -11,6 +11,7 @@ mod limits;
 mod messages;
 mod pauses;
 pub(crate) mod record;
+mod removed_work;
 
 use std::collections::BTreeMap;
 

@@ -36,13 +36,16 @@ pub struct MeterMark {
 }
 
 /// The past of a job or instance with a model API. A meter's first report can arrive after its
-/// task has left the node, its step has finished or its instance was removed.
+/// task or instance has left the node, its step has finished or its work was removed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct MeterOwner {
     /// The agent whose step submitted the job.
     pub(crate) agent: Option<AgentId>,
-    /// The nodes that it has run on.
+    /// That agent's type, in case the job outlives the agent.
+    pub(crate) agent_type: Option<Name>,
+    /// The nodes that it has run on, and that may still have a meter of it. An instance's current
+    /// node is added when it leaves.
     pub(crate) nodes: BTreeSet<NodeId>,
     /// When it was removed, and its attribution until then.
     pub(crate) removed: Option<(TimeMs, ModelAttribution)>,

@@ -185,3 +185,14 @@ fn a_new_leader_does_not_wait_for_the_node_of_a_pool() {
     let admission = CallAdmission::new(&w.state, w.now);
     assert_eq!(admission.nodes_to_read(w.now), [a.node, b.node].into());
 }
+
+#[test]
+fn a_free_model_passes_a_spent_limit_on_cost_but_not_one_on_tokens() {
+    for (budget, is_granted) in [(cost(10), true), (tokens(10), false)] {
+        let (mut leader, _, [mut a, ..]) = Leader::with_job(budget);
+        a.spend(10);
+        let number = a.begin(5);
+        a.snapshot.open[0].reserved.cost = Some(NanoUsd(0));
+        assert_eq!(leader.ask(&mut a, number) == Granted, is_granted);
+    }
+}

@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use prism_agents::{
     AgentCommand, AgentReason, AgentRecord, AgentState, BeginStep, Caller, NewChild, NewMessage,
-    OnCrash, Payload, ProgramCall, StepAction, StepState,
+    OnCrash, Payload, ProgramCall, StepAction, StepState, Upgrade,
 };
+use prism_spec::{AgentProgram, SecretUse};
 use prism_types::model::RefusalCause::BudgetSpent;
 
 use super::*;
@@ -33,15 +34,29 @@ fn start(w: &mut World, agent_name: &str) -> (AgentId, Meter) {
     (id, Meter::new(instance.0.0, 0, instance.0))
 }
 
-/// With the running agent `chat/a` of the type `chat`.
-fn with_agent(budget: ModelBudget) -> (Leader, AgentId, Meter) {
+fn secret_as(variable: &str) -> SecretUse {
+    SecretUse {
+        name: "model-key".to_owned(),
+        env: Some(variable.to_owned()),
+        ..SecretUse::default()
+    }
+}
+
+fn deploy(w: &mut World, budget: ModelBudget) {
     let draft = prism_spec::parse_agent_draft("a.yaml", b"agent: chat\ncommand: [x]\n");
-    let (mut leader, mut spec) = (Leader::new(), draft.unwrap().spec);
+    let mut spec = draft.unwrap().spec;
     let attached = &mut Arc::make_mut(&mut spec.program.instance).attached;
     add_api(attached, budget);
+    attached.secrets.push(secret_as("OPENAI_API_KEY"));
     let version = Box::new(new_version(&spec, name("chat"), AgentId(Id(1 << 64))));
-    let w = &mut leader.w;
     w.ok(AgentStateCommand::Deploy(version, Arc::new(spec.program)));
+}
+
+/// With the running agent `chat/a` of the type `chat`.
+fn with_agent(budget: ModelBudget) -> (Leader, AgentId, Meter) {
+    let mut leader = Leader::new();
+    let w = &mut leader.w;
+    deploy(w, budget);
     let message = NewMessage {
         to: "chat/a".parse().unwrap(),
         subject: None,
@@ -177,6 +192,34 @@ fn an_agent_continues_when_its_types_allowance_is_raised() {
 }
 
 #[test]
+fn an_agent_continues_when_its_type_is_deployed_with_a_higher_budget() {
+    let (mut leader, id, mut meter) = with_agent(tokens(0));
+    begin(&mut leader.w, id, StepAction::Local);
+    waits(leader.call(&mut meter, 1), BudgetSpent);
+    deploy(&mut leader.w, tokens(20));
+    continue_agents(&mut leader.w);
+    assert!(!agent(&leader.w, id).is_paused());
+}
+
+#[test]
+fn a_step_that_would_park_keeps_its_process_until_a_pause_by_request() {
+    let (mut leader, id, mut meter) = with_agent(tokens(0));
+    let (caller, mut step) = step(&leader.w, id, StepAction::Local);
+    step.on_crash = OnCrash::Park;
+    let call = ProgramCall::Begin(Box::new(step));
+    leader.w.ok(table(AgentCommand::Program(caller, call)));
+    waits(leader.call(&mut meter, 1), BudgetSpent);
+    let w = &mut leader.w;
+    let left = |w: &World| {
+        let run = agent(w, id).run.as_ref().unwrap();
+        run.stop_by.unwrap().since(w.now)
+    };
+    assert!(left(w).0 > 23 * 3_600_000);
+    w.ok(table(AgentCommand::Pause(id)));
+    assert!(left(w) <= agent(w, id).grace);
+}
+
+#[test]
 fn a_higher_limit_does_not_end_a_pause_by_request() {
     let (mut leader, id, mut meter) = with_agent(tokens(0));
     waits(leader.call(&mut meter, 1), BudgetSpent);
@@ -205,4 +248,45 @@ fn a_step_that_the_pause_stops_keeps_its_attempt() {
     let step = w.state.agents().step(id, "step").unwrap();
     assert_eq!(step.state, StepState::Retrying);
     assert_eq!(agent(w, id).state(), AgentState::Paused);
+}
+
+#[test]
+fn a_sub_agents_job_cannot_read_the_model_key_of_an_ancestor() {
+    let (Leader { mut w, .. }, parent, _) = with_agent(ModelBudget::default());
+    let (child, _) = start_child(&mut w, parent);
+    let check = |w: &World, secret: SecretUse| {
+        let mut job = array(1);
+        add_api(&mut job.attached.0, ModelBudget::default());
+        job.attached.0.secrets.push(secret);
+        let checked = w.state.check_agent_job(agent(w, child), &job);
+        checked.map_err(|it| it.reason)
+    };
+    assert_eq!(check(&w, secret_as("OPENAI_API_KEY")), Ok(()));
+    assert_eq!(check(&w, secret_as("COPY")), Err(Reason::Forbidden));
+    // Only the parent's program has the key after this upgrade.
+    let mut program = AgentProgram::clone(w.state.agent_program(agent(&w, child)).unwrap());
+    let attached = &mut Arc::make_mut(&mut program.instance).attached;
+    attached.set_model_apis(Vec::new()).unwrap();
+    let upgrade = Upgrade {
+        request: program.digest(),
+        program: program.digest(),
+        grace: Millis(1_000),
+        methods: None,
+        interrupts_turn: false,
+    };
+    w.ok(AgentStateCommand::Upgrade(
+        child,
+        Box::new(upgrade),
+        Arc::new(program),
+    ));
+    let own = w.state.agent_program(agent(&w, child)).unwrap();
+    assert!(own.instance.attached.secrets.is_empty());
+    for variable in ["COPY", "OPENAI_API_KEY"] {
+        assert_eq!(check(&w, secret_as(variable)), Err(Reason::Forbidden));
+    }
+    let other = SecretUse {
+        name: "other".to_owned(),
+        ..secret_as("COPY")
+    };
+    assert_eq!(check(&w, other), Ok(()));
 }

@@ -219,6 +219,14 @@ fn refused(admission: Admission, cause: RefusalCause) -> String {
     }
 }
 
+/// Compacts after reading the nodes in `read`, of which each has meters of the given owners.
+fn compact(w: &mut World, read: &[(u32, &[Id])]) {
+    let read = read.iter();
+    let read = read.map(|(node, owners)| (node_id(*node), owners.iter().copied().collect()));
+    w.ok(ModelCommand::ReleaseOwners(read.collect()));
+    w.ok(ModelCommand::Compact { max_rows: 100 });
+}
+
 fn total_tokens(w: &World) -> u64 {
     w.state.model_usage_rows().map(|(_, it)| it.tokens()).sum()
 }

@@ -27,6 +27,55 @@ fn a_changed_budget_applies_until_the_specs_budget_changes() {
 }
 
 #[test]
+fn a_changed_budget_survives_a_deploy_that_is_rolled_back() {
+    let (mut w, workload) = (cluster(), workload_id(1));
+    let apply = |w: &mut World, limit| {
+        let mut spec = process_spec("x");
+        add_api(&mut spec.attached, tokens(limit));
+        w.ok(apply_workload(1, 1, spec));
+    };
+    let advance = |w: &mut World, step| {
+        let revision = w.state.workload(workload).unwrap().revision;
+        w.ok(WorkloadCommand::AdvanceRollout {
+            workload,
+            revision,
+            step,
+        });
+    };
+    apply(&mut w, 10);
+    advance(&mut w, RolloutStep::Complete);
+    let (work, budget) = (workload.0, tokens(1));
+    w.ok(ModelCommand::SetBudget { work, budget });
+    apply(&mut w, 20);
+    let failure = RolloutFailure {
+        revision: 2,
+        reason: WorkloadReason::Unhealthy,
+        message: String::new(),
+        instance: None,
+    };
+    advance(&mut w, RolloutStep::Fail(failure));
+    advance(&mut w, RolloutStep::Complete);
+    assert_eq!(w.state.model_budget(work), budget);
+}
+
+#[test]
+fn a_sweep_repeats_why_a_beam_has_no_cost() {
+    let (mut w, mut spec) = (cluster(), sweep(1, false, false));
+    add_api(&mut spec.attached.0, tokens(10));
+    if let prism_spec::Work::Sweep(work) = &mut spec.work {
+        work.objective.as_mut().unwrap().metric = "model_usd".into();
+    }
+    let (job, mut report) = (w.submit(1, spec), success());
+    w.place(job, 0, [0]);
+    report.add_detail("it has no model_usd, because the budget is used up");
+    let results = vec![result(w.task_ref(job, 0), report, Some(r#"{"v":1}"#))];
+    let node = node_id(0);
+    w.ok(JobCommand::Finished { node, results });
+    let message = &w.job(job).record().message;
+    assert!(message.contains("the budget is used up"), "{message}");
+}
+
+#[test]
 fn only_existing_work_has_a_budget() {
     let (work, budget) = (Id(1), tokens(1));
     let rejection = cluster().err(ModelCommand::SetBudget { work, budget });

@@ -6,7 +6,7 @@ use proptest::prelude::*;
 
 use super::*;
 
-const COMPACT: ModelCommand = ModelCommand::Compact { max_rows: 100 };
+const NO_METERS: &[(u32, &[Id])] = &[(0, &[]), (1, &[]), (2, &[])];
 
 fn model_keys(w: &World) -> Vec<String> {
     let keys = w.store.keys().map(|key| String::from_utf8_lossy(key));
@@ -85,6 +85,47 @@ fn a_first_report_counts_after_its_sandbox_is_removed() {
 }
 
 #[test]
+fn removed_work_counts_once_until_its_node_has_no_meter_of_it() {
+    let (Leader { mut w, .. }, job, [mut meter, ..]) = Leader::with_job(tokens(10));
+    remove_job(&mut w, job);
+    w.advance(100 * DAY);
+    compact(&mut w, &NO_METERS[1..]);
+    let awaited = w.state.nodes_of_removed_model_work(w.now);
+    assert_eq!(awaited, [meter.node].into());
+    meter.spend(7);
+    meter.snapshot.is_final = true;
+    for metered in [&[job.0][..], &[job.0], &[], &[]] {
+        compact(&mut w, &[(0, metered)]);
+        w.ok(meter.record());
+        assert_eq!(total_tokens(&w), 7);
+        w.advance(3 * DAY);
+    }
+    assert_eq!(model_keys(&w), ["usage"]);
+    w.check();
+}
+
+#[test]
+fn a_first_report_counts_after_its_instance_has_left_the_node() {
+    let (mut w, mut spec) = (cluster(), process_spec("x"));
+    add_api(&mut spec.attached, tokens(10));
+    w.ok(apply_workload(1, 1, spec));
+    let replica = w.add_instance(1, 0);
+    w.run_instance(replica);
+    w.set_node_state(0, NodeState::Offline);
+    w.ok(ClusterCommand::RemoveNode { id: node_id(0) });
+    assert_eq!(w.instance(replica).node, None);
+    for (node, tokens) in [(0, 7), (0, 7), (1, 900)] {
+        let mut meter = Meter::new(node.into(), node, replica.0);
+        meter.spend(tokens);
+        w.ok(meter.record());
+        w.advance(2 * DAY);
+        compact(&mut w, &[]);
+    }
+    assert_eq!(total_tokens(&w), 7);
+    w.check();
+}
+
+#[test]
 fn a_mark_is_kept_while_a_repeated_report_would_count_again() {
     let (Leader { mut w, .. }, _, [mut meter, ..]) = Leader::with_job(tokens(10));
     meter.spend(7);
@@ -92,7 +133,7 @@ fn a_mark_is_kept_while_a_repeated_report_would_count_again() {
     for _ in 0..2 {
         w.ok(meter.record());
         w.advance(3 * DAY);
-        w.ok(COMPACT);
+        compact(&mut w, NO_METERS);
     }
     assert_eq!(total_tokens(&w), 7);
 }
@@ -106,12 +147,12 @@ fn only_usage_remains_of_removed_work() {
     w.ok(ModelCommand::SetBudget { work, budget });
     remove_job(&mut w, job);
     w.advance(DAY / 2);
-    w.ok(COMPACT);
+    compact(&mut w, NO_METERS);
     meter.spend(1);
     w.ok(meter.record());
     assert_eq!(model_keys(&w), ["marks", "usage"]);
     w.advance(2 * DAY);
-    w.ok(COMPACT);
+    compact(&mut w, NO_METERS);
     w.ok(meter.record());
     assert_eq!(
         (model_keys(&w), total_tokens(&w)),

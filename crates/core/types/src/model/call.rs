@@ -29,7 +29,7 @@ crate::named_enum! {
     CallMetering {
         /// The server reported them, or refused the call without using any.
         Reported = "reported",
-        /// The call ended before the server reported them, so they derive from the bytes sent.
+        /// The call ended before the server reported them, so Prism estimates them.
         Estimated = "estimated",
         /// The reply could not be parsed.
         Unmetered = "unmetered",
@@ -159,4 +159,14 @@ pub struct CallQuery {
     pub before: Option<(TimeMs, CallId)>,
     /// The most records to return.
     pub limit: u32,
+}
+
+/// A node's answer to a [`CallQuery`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct CallList {
+    /// The records, newest first.
+    pub calls: Vec<ModelCall>,
+    /// Set if retention has deleted records of the query's `work`. No deleted call started later.
+    pub deleted_until: Option<TimeMs>,
 }

@@ -13,7 +13,7 @@ pub use admission::{
 };
 pub use api::{ModelApi, ModelBudget, ModelProvider};
 pub use call::{
-    CallBodies, CallContext, CallId, CallMetering, CallQuery, ModelCall, ModelOperation,
+    CallBodies, CallContext, CallId, CallList, CallMetering, CallQuery, ModelCall, ModelOperation,
 };
 pub use origin::{ModelOrigin, ModelUrlError};
 pub use price::{CallBounds, ModelPrice, PriceOverrides, TokenRates};

@@ -71,6 +71,12 @@ impl ModelPrice {
         total(parts.chain([(tokens.output, rates.output)]))
     }
 
+    /// Rates for input beyond the context window show that a larger window is available.
+    fn largest_input(&self) -> Option<u64> {
+        let long_from = self.long_input.map_or(0, |(above, _)| above);
+        self.context_tokens.filter(|window| *window > long_from)
+    }
+
     fn max_cost(&self, input: u64, output: u64) -> NanoUsd {
         let rates = self.rates_for(input);
         let dearest = rates.inputs().into_iter().max().unwrap_or_default();
@@ -102,13 +108,23 @@ pub struct CallBounds {
 }
 
 impl CallBounds {
-    /// The most that the call can use.
-    pub fn reservation(self, price: Option<&ModelPrice>) -> Reservation {
+    /// The most input and output tokens of the call.
+    pub fn max_tokens(self, price: Option<&ModelPrice>) -> (u64, u64) {
         let context = price.and_then(|it| it.context_tokens);
         let context = context.unwrap_or(DEFAULT_CONTEXT_TOKENS);
-        let input = self.input.unwrap_or(context);
+        let answers = u64::from(self.answers.max(1));
+        // Each prompt has its own window, and embeddings take any number of them.
+        let window = price.and_then(ModelPrice::largest_input);
+        let window = window.filter(|_| self.output != Some(0));
+        let input_max = window.map_or(u64::MAX, |it| it.saturating_mul(answers));
+        let input = self.input.map_or(context, |it| it.min(input_max));
         let output = self.output.unwrap_or(context.min(DEFAULT_OUTPUT_TOKENS));
-        let output = output.saturating_mul(self.answers.max(1).into());
+        (input, output.saturating_mul(answers))
+    }
+
+    /// The most that the call can use.
+    pub fn reservation(self, price: Option<&ModelPrice>) -> Reservation {
+        let (input, output) = self.max_tokens(price);
         Reservation {
             cost: price.map(|it| it.max_cost(input, output)),
             tokens: input.saturating_add(output),
@@ -163,6 +179,28 @@ mod tests {
             [cost(1_000), cost(1_001)],
             [NanoUsd(10_100), NanoUsd(20_220)]
         );
+    }
+
+    #[test]
+    fn reserved_input_is_capped_only_by_a_known_context_window() {
+        let extensible = ModelPrice {
+            context_tokens: Some(1_000),
+            ..price()
+        };
+        for (price, output, answers, expected) in [
+            (Some(price()), 1, 1, 2_000),
+            (Some(price()), 1, 2, 4_000),
+            (Some(price()), 0, 1, 900_000),
+            (Some(extensible), 1, 1, 900_000),
+            (None, 1, 1, 900_000),
+        ] {
+            let bounds = CallBounds {
+                input: Some(900_000),
+                output: Some(output),
+                answers,
+            };
+            assert_eq!(bounds.max_tokens(price.as_ref()).0, expected);
+        }
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! Commits the growth of meters in batches, reads the meters that nodes have not reported, and lets
 //! agents continue once their limits allow it.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -8,7 +9,7 @@ use prism_background::CallOutcome;
 use prism_protocol::rpc;
 use prism_state::{DataFormat, ModelCommand, State};
 use prism_telemetry::{catalog, global};
-use prism_types::{ConditionKind, Reason};
+use prism_types::{ConditionKind, Id, NodeId, Reason};
 
 use crate::Control;
 
@@ -48,7 +49,7 @@ async fn recover(control: &Control) {
     let mut pause = METER_RECONNECT_TIME;
     while is_waiting() {
         tokio::time::sleep(pause).await;
-        read_meters(control).await;
+        read_meters(control, BTreeSet::new()).await;
         pause = RECOVERY_PAUSE;
     }
 }
@@ -57,7 +58,11 @@ async fn round(control: &Control, compacts: bool) -> CallOutcome {
     if !control.read(State::records_model_usage).await {
         return Ok(());
     }
-    read_meters(control).await;
+    let hosts = control.read(|state| match compacts {
+        true => state.nodes_of_removed_model_work(state.time()),
+        false => BTreeSet::new(),
+    });
+    let metered = read_meters(control, hosts.await).await;
     control.try_commit_model_usage().await?;
     control.call_admission().expire(control.steady());
     let refusals = control.call_admission().take_refusals();
@@ -69,18 +74,28 @@ async fn round(control: &Control, compacts: bool) -> CallOutcome {
         continue_agents(control).await?;
     }
     if compacts {
-        let command = ModelCommand::Compact { max_rows: MAX_ROWS };
-        control.propose(command.into(), None).await?;
+        for command in [
+            ModelCommand::ReleaseOwners(metered),
+            ModelCommand::Compact { max_rows: MAX_ROWS },
+        ] {
+            control.propose(command.into(), None).await?;
+        }
     }
     Ok(())
 }
 
-async fn read_meters(control: &Control) {
-    let calls = control.with_admission(|admission, state, now| {
-        let nodes = admission.nodes_to_read(now).into_iter();
-        let nodes = nodes.filter(|node| state.node_supports(*node, DataFormat::Turns));
-        Vec::from_iter(nodes.map(|node| (node, rpc::ReadModelMeters {})))
+/// Reads `nodes` and those that the admission needs. Returns the owners of the meters on each node
+/// that answered.
+async fn read_meters(
+    control: &Control,
+    mut nodes: BTreeSet<NodeId>,
+) -> BTreeMap<NodeId, BTreeSet<Id>> {
+    let calls = control.with_admission(move |admission, state, now| {
+        nodes.extend(admission.nodes_to_read(now));
+        nodes.retain(|node| state.node_supports(*node, DataFormat::Turns));
+        Vec::from_iter(nodes.into_iter().map(|it| (it, rpc::ReadModelMeters {})))
     });
+    let mut owners = BTreeMap::new();
     for (node, response) in control.call_nodes(calls.await, CALL_WAIT).await {
         let meters = match response {
             Ok(meters) => meters,
@@ -91,7 +106,9 @@ async fn read_meters(control: &Control) {
         control
             .with_admission(|admission, state, now| admission.hear_all(state, node, &meters, now))
             .await;
+        owners.insert(node, meters.iter().map(|it| it.owner).collect());
     }
+    owners
 }
 
 async fn continue_agents(control: &Control) -> CallOutcome {

@@ -7,7 +7,7 @@ use std::io;
 
 use prism_meter::JournalEntry;
 use prism_types::TimeMs;
-use prism_types::model::{CallQuery, ModelCall};
+use prism_types::model::{CallList, CallQuery, ModelCall};
 
 use super::{FILE_TIME_LAG_MS, RecordStore, Segment};
 
@@ -25,7 +25,7 @@ impl RecordStore {
     ///
     /// # Errors
     /// Fails if a directory or segment cannot be read.
-    pub fn list(&self, query: &CallQuery) -> io::Result<Vec<ModelCall>> {
+    pub fn list(&self, query: &CallQuery) -> io::Result<CallList> {
         let limit = match query.id {
             Some(_) => 1,
             None => query.limit as usize,
@@ -48,7 +48,15 @@ impl RecordStore {
                 }
             }
         }
-        Ok(found.into_values().rev().map(|call| *call).collect())
+        // Read last, so that it covers a segment that was deleted during the search.
+        let mut deleted_until = None;
+        for dir in self.work_dirs(Some(query.work.as_slice()))? {
+            deleted_until = deleted_until.max(dir.last_deleted_write()?);
+        }
+        Ok(CallList {
+            calls: found.into_values().rev().map(|call| *call).collect(),
+            deleted_until: deleted_until.map(|it| TimeMs(it.0 + FILE_TIME_LAG_MS)),
+        })
     }
 
     /// The segments that may have selected records, with the latest time that one can have started.

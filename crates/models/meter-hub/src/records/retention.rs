@@ -2,15 +2,19 @@
 //! stays, because it has the totals that the leader still needs.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::{fs, io};
+use std::fs::{self, File};
+use std::io;
+use std::time::{Duration, SystemTime};
 
 use prism_fs::if_found;
 use prism_types::{Bytes, Id, Millis, TimeMs, fair_limit};
 
-use super::{RecordStore, Segment, WorkDir};
+use super::{RecordStore, Segment, WorkDir, time_of};
 
 /// The least that a file counts, because it takes a block.
 const FILE_BYTES_MIN: u64 = 4_096;
+/// An empty file in a work's directory. Its time is the last write to any deleted segment.
+const DELETED_NAME: &str = "deleted";
 
 /// The limits for the records on one node.
 #[derive(Clone, Copy, Debug)]
@@ -32,6 +36,26 @@ struct StoredSegment {
 impl StoredSegment {
     fn charged(&self) -> u64 {
         self.size.max(FILE_BYTES_MIN)
+    }
+}
+
+impl WorkDir {
+    pub(super) fn last_deleted_write(&self) -> io::Result<Option<TimeMs>> {
+        let metadata = if_found(self.path.join(DELETED_NAME).metadata())?;
+        metadata.map(|it| it.modified().map(time_of)).transpose()
+    }
+
+    /// The segment itself becomes the marker, because a full disk has no space for a new file.
+    fn delete(&self, stored: &StoredSegment) -> io::Result<()> {
+        let earlier = self.last_deleted_write()?.unwrap_or(stored.written);
+        let until = Duration::from_millis(earlier.max(stored.written).0);
+        let marker = self.path.join(DELETED_NAME);
+        if if_found(fs::rename(&stored.segment.path, &marker))?.is_some()
+            && let Some(file) = if_found(File::create(marker))?
+        {
+            file.set_modified(SystemTime::UNIX_EPOCH + until)?;
+        }
+        Ok(())
     }
 }
 
@@ -81,7 +105,7 @@ impl WorkFiles {
         let is_excess = |it: &StoredSegment, used| it.written < cutoff || used > bytes;
         while let Some(oldest) = self.segments.pop_front_if(|it| is_excess(it, self.bytes)) {
             if !oldest.segment.is_locked()? {
-                if_found(fs::remove_file(&oldest.segment.path))?;
+                self.dir.delete(&oldest)?;
                 self.bytes -= oldest.charged();
             }
         }

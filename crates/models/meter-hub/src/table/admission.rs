@@ -102,8 +102,7 @@ impl MeterTable {
             state.open.remove(&number);
             state.refusal = Some(refusal.message.clone());
         }
-        self.replies
-            .push((link, ToMeter::Decision(Box::new(decision))));
+        self.reply(link, decision);
     }
 
     /// Admits the waiting calls of an owner that has no limit.

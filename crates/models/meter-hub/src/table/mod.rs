@@ -150,6 +150,11 @@ impl MeterTable {
         self.meters.values().map(TrackedMeter::snapshot).collect()
     }
 
+    pub(crate) fn reply(&mut self, link: LinkId, decision: CallDecision) {
+        let decision = ToMeter::Decision(Box::new(decision));
+        self.replies.push((link, decision));
+    }
+
     pub(crate) fn take_replies(&mut self) -> Vec<(LinkId, ToMeter)> {
         std::mem::take(&mut self.replies)
     }

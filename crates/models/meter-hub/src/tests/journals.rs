@@ -49,7 +49,7 @@ fn an_unfinished_call_counts_as_its_reservation_once() {
         limit: 10,
         ..CallQuery::default()
     };
-    let calls = store.list(&query).unwrap();
+    let calls = store.list(&query).unwrap().calls;
     let found = Vec::from_iter(calls.iter().map(|it| (it.id.number, it.metering)));
     assert_eq!(
         found,
@@ -67,6 +67,22 @@ fn a_reported_call_that_the_journal_lacks_is_not_estimated() {
         final_spend(&RecordStore::new(data.path()), meter),
         Some(spend(2))
     );
+}
+
+#[test]
+fn a_run_falls_short_after_a_final_refusal_or_if_its_last_call_failed() {
+    for (statuses, falls_short) in [([429, 200], false), ([402, 200], true), ([200, 502], true)] {
+        let mut meter = MeterState::new(identity(1));
+        for (number, status) in (1..).zip(statuses) {
+            let mut call = record(&identity(1), number, 1);
+            (call.status, call.message) = (Some(status), Some("why".to_owned()));
+            if status == 402 || status == 429 {
+                call.metering = CallMetering::Refused;
+            }
+            meter.end_call(number, spend(number), Some(&call));
+        }
+        assert_eq!(meter.usage().shortfall.is_some(), falls_short);
+    }
 }
 
 #[test]

@@ -41,7 +41,7 @@ fn numbers(data: &Path, limit: u32, edit: impl FnOnce(&mut CallQuery)) -> Vec<u6
         ..CallQuery::default()
     };
     edit(&mut query);
-    let calls = RecordStore::new(data).list(&query).unwrap();
+    let calls = RecordStore::new(data).list(&query).unwrap().calls;
     calls.iter().map(|call| call.id.number).collect()
 }
 
@@ -116,7 +116,7 @@ fn only_a_query_by_id_returns_bodies() {
             ..CallQuery::default()
         };
         let found = RecordStore::new(data.path()).list(&query).unwrap();
-        assert_eq!(found[0].bodies.is_some(), id.is_some());
+        assert_eq!(found.calls[0].bodies.is_some(), id.is_some());
     }
 }
 
@@ -133,6 +133,28 @@ fn old_segments_are_deleted_except_the_newest_of_an_unrecorded_meter() {
         .trim(RecordLimits { age, ..NO_LIMITS }, TimeMs(100_000))
         .unwrap();
     assert_eq!(remaining(data.path()), [90, 2]);
+}
+
+#[test]
+fn a_list_reports_until_when_the_records_of_its_work_were_deleted() {
+    let data = tempfile::tempdir().unwrap();
+    let (store, age) = (RecordStore::new(data.path()), Millis(50_000));
+    let trim = || store.trim(RecordLimits { age, ..NO_LIMITS }, TimeMs(100_000));
+    let deleted_until = |work| {
+        let query = CallQuery {
+            work: Some(work),
+            ..CallQuery::default()
+        };
+        store.list(&query).unwrap().deleted_until
+    };
+    write_calls(data.path(), &elsewhere(3), 0, &[90]);
+    // The older segment is deleted last.
+    for (meter, start) in [(1, 20), (2, 10)] {
+        write_calls(data.path(), &identity(meter), 0, &[start]);
+        trim().unwrap();
+        assert_eq!(deleted_until(JOB), Some(TimeMs(21_000)));
+    }
+    assert_eq!(deleted_until(Id(200)), None);
 }
 
 #[test]

@@ -139,3 +139,20 @@ async fn an_invalid_line_closes_the_connection() {
     meter.0.write_all(b"{}\n").await.unwrap();
     assert_eq!(within_deadline(meter.0.read(&mut [0])).await.unwrap(), 0);
 }
+
+#[tokio::test]
+async fn calls_are_refused_until_their_meter_can_be_marked() {
+    let data = tempfile::tempdir().unwrap();
+    start(data.path()).await;
+    let obstacle = crate::paths::unrecorded_dir(data.path());
+    std::fs::write(&obstacle, "").unwrap();
+    let mut meter = FakeMeter::connect(data.path()).await;
+    meter.send(ToHub::Begin(request(1))).await;
+    let refused = meter.receive::<CallDecision>().await;
+    assert!(refused.refusal.is_some() && refused.is_limited);
+    std::fs::remove_file(&obstacle).unwrap();
+    meter.send(ToHub::Begin(request(2))).await;
+    assert_eq!(meter.receive::<CallHeld>().await.held, 2);
+    assert_eq!(meter.receive::<CallDecision>().await.refusal, None);
+    assert_eq!(std::fs::read_dir(obstacle).unwrap().count(), 1);
+}

@@ -55,6 +55,18 @@ pub fn add_model_usage(
         return;
     }
     let spent = usage.spent;
+    if let Some(why) = usage.shortfall {
+        // A partial cost would rank the beam as the cheapest.
+        if expected.has_metered_objective() && report.failure().is_none() {
+            let why = why.replace(char::is_control, " ");
+            report.add_detail(&format!(
+                "it has no {COST_FIELD} or {TOKENS_FIELD}, because {why}"
+            ));
+        }
+        let printed = outcome.result.as_deref().and_then(without_totals);
+        outcome.result = printed.or(outcome.result.take());
+        return;
+    }
     if expected.objective.as_deref() == Some(COST_FIELD) && !is_priced(spent) {
         report.add_detail(&format!(
             "it has no {COST_FIELD}, because {} of its model calls had no price and {} could not be metered; see them with `prismctl calls`",

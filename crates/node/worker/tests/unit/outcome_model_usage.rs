@@ -17,6 +17,7 @@ fn usage(unpriced: u64) -> RunUsage {
             unmetered: 0,
         },
         refusal: Some("the budget\nis spent".to_owned()),
+        shortfall: None,
     }
 }
 
@@ -68,6 +69,15 @@ fn a_beam_with_an_unpriced_call_has_no_cost() {
     add_model_usage(&mut outcome, Ok(usage(1)), &beam());
     assert_eq!(outcome.result.unwrap(), r#"{"model_tokens":42}"#);
     assert!(outcome.report.detail.contains("no price"));
+}
+
+#[test]
+fn a_beam_that_lacks_answers_has_no_totals() {
+    let (mut outcome, mut usage) = (exited(0, Some(r#"{"model_usd":0,"v":1}"#)), usage(0));
+    usage.shortfall = Some("the budget is spent".to_owned());
+    add_model_usage(&mut outcome, Ok(usage), &beam());
+    assert_eq!(outcome.result.unwrap(), r#"{"v":1}"#);
+    assert!(outcome.report.detail.ends_with("the budget is spent"));
 }
 
 #[test]

@@ -86,6 +86,7 @@ pub(super) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<
     };
     let found = NodeCalls::fetch(app, &works, &query).await;
     let (unavailable, notice, horizon) = (found.unavailable(), found.notice(), found.horizon);
+    let deleted_until = found.deleted_until;
     let visible = |s: &State| {
         let calls = found.calls.into_iter().filter(|(_, it)| is_selected(it));
         let views = calls.filter_map(|(node, mut call)| {
@@ -103,6 +104,7 @@ pub(super) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<
         next: end.map(|end| CallCursor(end).to_string()),
         unavailable,
         notice,
+        deleted_until,
     })
 }
 

@@ -7,7 +7,7 @@ use futures::StreamExt;
 use prism_logs::call_node;
 use prism_protocol::{NodeError, rpc};
 use prism_state::{DataFormat, State};
-use prism_types::model::{CallId, CallQuery, ModelCall};
+use prism_types::model::{CallId, CallList, CallQuery, ModelCall};
 use prism_types::{Name, NodeId, NodeState, Reason, Rejection, TimeMs};
 
 use super::work::MeteredWork;
@@ -41,6 +41,8 @@ pub(super) struct NodeCalls {
     pub calls: Vec<(Name, ModelCall)>,
     /// Some node may have more calls before this position.
     pub horizon: Option<CallPosition>,
+    /// The latest time up to which a node has deleted records of the work.
+    pub deleted_until: Option<TimeMs>,
     failures: Vec<(CallSource, NodeError)>,
 }
 
@@ -65,11 +67,7 @@ fn sources(state: &State, works: &[MeteredWork], query: &CallQuery) -> Vec<CallS
         .collect()
 }
 
-async fn ask(
-    app: &App,
-    source: &CallSource,
-    query: &CallQuery,
-) -> Result<Vec<ModelCall>, NodeError> {
+async fn ask(app: &App, source: &CallSource, query: &CallQuery) -> Result<CallList, NodeError> {
     if !source.is_offline {
         app.await_node(source.id).await;
     }
@@ -95,7 +93,10 @@ impl NodeCalls {
         let mut merged = Self::default();
         while let Some((source, answer)) = answers.next().await {
             match answer {
-                Ok(calls) => merged.add(&source.name, calls, query.limit as usize),
+                Ok(list) => {
+                    merged.deleted_until = merged.deleted_until.max(list.deleted_until);
+                    merged.add(&source.name, list.calls, query.limit as usize);
+                }
                 Err(error) => merged.failures.push((source, error)),
             }
         }

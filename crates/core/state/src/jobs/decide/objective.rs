@@ -137,8 +137,12 @@ fn report_missing_value(
         return None;
     }
     let quoted = Some(record.report.notes).filter(|notes| notes.has(RunNote::MaybeMissing));
+    // The node adds these metrics, and reports why it could not.
+    let is_unmetered = matches!(objective.metric.as_str(), "model_usd" | "model_tokens")
+        && !job.job.spec.attached.model_apis.is_empty()
+        && !record.report.detail.is_empty();
     let output = match (object, record.reason == Some(Reason::EarlyStopped)) {
-        _ if quoted.is_some() => record.report.detail.clone(),
+        _ if quoted.is_some() || is_unmetered => record.report.detail.clone(),
         _ if record.attempt > 1 && object.get(&objective.metric).is_none() => format!(
             "{} in attempt {}, and only the last attempt counts: print the metric again after resuming",
             describe_output(object, &objective.metric),

@@ -3,6 +3,7 @@
 //!
 //! All times come from the leader's monotonic clock.
 
+mod direct_access;
 mod meter;
 mod rules;
 

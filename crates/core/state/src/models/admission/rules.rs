@@ -1,7 +1,9 @@
 //! Decides whether a call may be sent. It may while the spent and reserved amounts together are
 //! below every limit, so parallel calls exceed a limit by at most one call.
 
-use prism_types::model::{Admission, AdmissionRequest, CallRefusal, RefusalCause, Reservation};
+use prism_types::model::{
+    Admission, AdmissionRequest, CallRefusal, NanoUsd, RefusalCause, Reservation,
+};
 use prism_types::{AgentId, Millis, NodeId, TimeMs};
 
 use super::meter::{CallStage, LiveMeter};
@@ -68,7 +70,11 @@ impl CallAdmission {
             (Some(_), Some(call)) => call.reserved,
             _ => return CallVerdict::unavailable("the node has reported this call as finished"),
         };
-        let limits = self.limits(state, meter);
+        let mut limits = self.limits(state, meter);
+        if request.is_meterable && reserved.cost == Some(NanoUsd(0)) {
+            // A program can then fall back to a free model.
+            limits.iter_mut().for_each(|it| it.budget.cost = None);
+        }
         let denial = self.deny(meter, &limits, request, reserved, now);
         let verdict = denial.unwrap_or(CallVerdict::of(Admission::Granted));
         let stage = match &verdict.admission {
@@ -142,6 +148,9 @@ impl CallAdmission {
         let mut limits = limits.iter();
         let limit = limits.find(|it| it.budget.cost.is_some() || it.budget.tokens.is_some())?;
         let refuse = |message| CallVerdict::refused(RefusalCause::Unmetered, message);
+        if let Some(why) = limit.state.direct_model_access(meter.owner) {
+            return Some(refuse(why.message));
+        }
         if !request.is_meterable {
             return Some(refuse(limit.unmeterable_message()));
         }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures::future::try_join_all;
 use prism_api::agent::AgentView;
 use prism_api::{ModelCallPage, ModelCallView, routes};
+use prism_types::TimeMs;
 
 use super::turn::Turn;
 use crate::{PageContext, PageResult, format};
@@ -22,6 +23,8 @@ pub(super) struct TurnCalls {
     truncated: BTreeSet<u64>,
     /// Whether a node did not answer, so that any turn may lack calls.
     lacks_node: bool,
+    /// Retention may have deleted calls that started up to this time.
+    deleted_until: Option<TimeMs>,
     pub(super) notices: Vec<String>,
 }
 
@@ -64,6 +67,7 @@ impl TurnCalls {
         // A node that the agent has left can have some calls of a turn too.
         let notice = page.unavailable.or(page.notice);
         self.lacks_node |= notice.is_some();
+        self.deleted_until = self.deleted_until.max(page.deleted_until);
         if self.notices.is_empty() {
             self.notices
                 .extend(notice.as_deref().map(format::capitalize));
@@ -80,8 +84,11 @@ impl TurnCalls {
         self.by_turn.get(&turn).map_or(&[], Vec::as_slice)
     }
 
-    pub(super) fn may_lack_calls(&self, turn: u64) -> bool {
-        self.lacks_node || self.truncated.contains(&turn)
+    pub(super) fn may_lack_calls(&self, turn: &Turn) -> bool {
+        let earliest = TimeMs(turn.started.0.saturating_sub(CLOCK_SKEW_MS));
+        self.lacks_node
+            || self.truncated.contains(&turn.number)
+            || self.deleted_until.is_some_and(|until| earliest <= until)
     }
 }
 

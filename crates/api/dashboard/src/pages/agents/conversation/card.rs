@@ -95,8 +95,7 @@ fn figures(cx: &PageContext, agent: &AgentView, turn: &Turn, all: &TurnCalls) ->
     if !calls.is_empty() {
         let costs = calls.iter().filter_map(|call| call.cost_usd);
         let usd = costs.fold(0.0, |sum, cost| sum + cost);
-        let is_partial =
-            all.may_lack_calls(turn.number) || calls.iter().any(cells::has_unknown_cost);
+        let is_partial = all.may_lack_calls(turn) || calls.iter().any(cells::has_unknown_cost);
         figures.push(format!("cost {}", cells::total_cost(usd, is_partial)));
     } else if reported > 0 {
         figures.push(cells::counted(reported, "reported token"));

@@ -67,6 +67,7 @@ fn call_page(items: Vec<ModelCallView>) -> ModelCallPage {
         next: None,
         unavailable: None,
         notice: None,
+        deleted_until: None,
     }
 }
 
@@ -132,6 +133,21 @@ fn a_silent_node_makes_a_cost_a_lower_bound() {
         let html = render(vec![turn(1, "hi").into()], calls);
         assert_order(&html, &["w2 does not answer", "at least $0.25"]);
     }
+}
+
+#[test]
+fn deleted_records_make_the_costs_of_only_earlier_turns_lower_bounds() {
+    let later = TurnView {
+        started: TimeMs(9_000_000),
+        finished: TimeMs(9_005_000),
+        ..turn(2, "later")
+    };
+    let calls = ModelCallPage {
+        deleted_until: Some(TimeMs(2_000)),
+        ..call_page(vec![call(2, Some(0.5)), call(1, Some(0.25))])
+    };
+    let html = render(vec![later.into(), turn(1, "hi").into()], calls);
+    assert_order(&html, &["cost at least $0.25", "cost $0.50"]);
 }
 
 #[test]

@@ -1,4 +1,4 @@
-"""Tests which output a replay drops."""
+"""Tests which output a replay marks."""
 
 import io
 import logging
@@ -30,6 +30,10 @@ def run_agent(program: str, shell: str = '"$@"') -> subprocess.CompletedProcess[
     return subprocess.run(command, cwd=root, capture_output=True, text=True, start_new_session=True)
 
 
+def unmarked(log: str) -> str:
+    return "".join(line for line in log.splitlines(keepends=True) if not line.startswith("[prism replay] "))
+
+
 def history_of(*finished: str, unfinished: tuple[str, ...] = ()) -> History:
     steps = [
         {"name": name, "sequence": number, "cancelled": False, "skippable": "timer:" in name}
@@ -48,14 +52,14 @@ class Replay(unittest.TestCase):
         return output
 
     def lines(self) -> list[str]:
-        return self.stream.getvalue().splitlines()
+        return unmarked(self.stream.getvalue()).splitlines()
 
     def in_thread(self, text: str) -> None:
         thread = threading.Thread(target=self.logger.warning, args=[text])
         thread.start()
         thread.join()
 
-    def test_output_is_dropped_until_the_last_recorded_step(self) -> None:
+    def test_output_is_marked_until_the_last_recorded_step(self) -> None:
         output = self.start("a", "b")
         print("old", file=self.stream)
         output.note_step("a")
@@ -64,6 +68,18 @@ class Replay(unittest.TestCase):
         output.note_step("b")
         self.logger.warning("new")
         self.assertEqual(self.lines(), ["new"])
+
+    def test_a_marked_copy_keeps_every_line(self) -> None:
+        output = self.start("a")
+        print("one\ntwo", file=self.stream)
+        print("unfinished", end="", file=self.stream)
+        output.note_step("a")
+        expected = [f"[prism replay] {line}" for line in ("one", "two", "unfinished")]
+        self.assertEqual(self.stream.getvalue().splitlines(), expected)
+
+    def test_a_process_that_is_killed_during_its_replay_loses_no_line(self) -> None:
+        program = "import sys; sys.stdout.reconfigure(line_buffering=True)" + REPLAY + "os.kill(os.getpid(), 9)"
+        self.assertEqual(run_agent(program).stdout, "[prism replay] held\n")
 
     def test_a_replay_that_diverges_shows_its_output_since_the_last_recorded_step(self) -> None:
         output = self.start("a", "b")
@@ -87,7 +103,7 @@ class Replay(unittest.TestCase):
             end(output)
             self.logger.warning("new")
             output.note_step("a")
-            self.assertIn("new", self.stream.getvalue())
+            self.assertIn("new", unmarked(self.stream.getvalue()))
 
     def test_a_replay_that_hangs_shows_its_output(self) -> None:
         self.start("a")
@@ -107,13 +123,13 @@ class Replay(unittest.TestCase):
     def test_a_process_that_dies_during_its_replay_shows_why(self) -> None:
         for ending, error in (("os._exit(1)", ""), ("sys.exit('bad')", "bad"), ("{}[7]", "KeyError: 7")):
             ended = run_agent(REPLAY + ending)
-            self.assertEqual((ended.returncode, ended.stdout), (1, "held\n"))
+            self.assertEqual((ended.returncode, unmarked(ended.stdout)), (1, "held\n"))
             self.assertIn(error, ended.stderr)
 
     def test_output_that_is_redirected_stays_whole(self) -> None:
         with tempfile.NamedTemporaryFile() as file:
             for shell, expected in (
-                ('"$@"', ""),
+                ('"$@"', "[prism replay] held\n"),
                 ('"$@" | cat', "held\n"),
                 ('echo "$("$@")"', "held\n"),
                 (f'"$@" > {file.name}; cat {file.name}', "held\n"),

@@ -1,7 +1,8 @@
-// Keeps a replay from printing what an earlier process has printed.
+// Marks the output of a replay, so that the log does not show old lines again.
 //
-// While a recorded step lies ahead, output is held. The request for such a step proves that an earlier process got
-// this far, so the held output is dropped. In every other case it is written.
+// While a recorded step lies ahead, each line is written with a mark, which Prism's log readers omit, and is also held.
+// The request for such a step proves that an earlier process got this far, so the held output is dropped.
+// In every other case it is written again, without the mark.
 
 import { fstatSync, readFileSync, statSync } from "node:fs";
 
@@ -12,6 +13,8 @@ const HOLD_MS = 5000;
 const HELD_SIZE_MAX = 1 << 20;
 // The SDK's own messages report that something is wrong, so the output around them matters.
 const SDK_PREFIX = "prism: ";
+const MARK = Buffer.from("[prism replay] ");
+const NEWLINE = Buffer.from("\n");
 
 type Write = (chunk: string | Uint8Array, ...rest: unknown[]) => boolean;
 
@@ -28,11 +31,38 @@ export function isLog({ fd }: { fd: number }): boolean {
   }
 }
 
+/** Writes marked copies of whole lines, so that unmarked output never continues a marked line. */
+class MarkedLines {
+  readonly #write: (line: Buffer) => void;
+  #unfinished: Buffer[] = [];
+
+  constructor(write: (line: Buffer) => void) {
+    this.#write = write;
+  }
+
+  add(bytes: Buffer): void {
+    let start = 0;
+    for (let end; (end = bytes.indexOf(NEWLINE, start) + 1) > 0; start = end) {
+      this.#write(Buffer.concat([MARK, ...this.#unfinished.splice(0), bytes.subarray(start, end)]));
+    }
+    if (start < bytes.length) this.#unfinished.push(bytes.subarray(start));
+  }
+
+  finishLine(): void {
+    if (this.#unfinished.length > 0) this.add(NEWLINE);
+  }
+
+  discardLine(): void {
+    this.#unfinished = [];
+  }
+}
+
 /** Filters some streams from its creation until the replay has caught up. */
 export class ReplayOutput {
   readonly #history: History;
   readonly #ahead: Set<string>;
   readonly #undo: (() => void)[] = [];
+  readonly #copies: MarkedLines[] = [];
   #held: (() => void)[] = [];
   #size = 0;
   #timer: NodeJS.Timeout | undefined;
@@ -48,6 +78,7 @@ export class ReplayOutput {
   noteStep(name: string): void {
     // A replay that has given up waiting for a step may be ahead of the earlier process.
     if (this.#history.has(name) && this.#history.patience === 1) {
+      for (const copies of this.#copies) copies.finishLine();
       this.#take();
       this.#ahead.delete(name);
       if (this.#ahead.size > 0) return;
@@ -75,18 +106,23 @@ export class ReplayOutput {
   }
 
   #release(): void {
+    for (const copies of this.#copies) copies.discardLine();
     for (const write of this.#take()) write();
   }
 
   #filter(stream: { write: Write }): void {
     const original = stream.write;
+    const copies = new MarkedLines((line) => original.call(stream, line));
+    this.#copies.push(copies);
     const filtered: Write = (chunk, ...rest) => {
       const isText = typeof chunk === "string";
       if (isText && chunk.startsWith(SDK_PREFIX)) this.end();
       if (this.#ahead.size === 0 || !(isText || chunk instanceof Uint8Array)) return original.call(stream, chunk, ...rest);
       // The caller may reuse its buffer after the callback.
-      const [copy, encoding] = [isText ? chunk : Buffer.from(chunk), rest.find((it) => typeof it === "string")];
-      this.#held.push(() => original.call(stream, copy, encoding));
+      const encoding = rest.find((it) => typeof it === "string") as BufferEncoding | undefined;
+      const copy = isText ? Buffer.from(chunk, encoding) : Buffer.from(chunk);
+      copies.add(copy);
+      this.#held.push(() => original.call(stream, copy));
       this.#size += copy.length;
       if (this.#size > HELD_SIZE_MAX) this.#release();
       else this.#timer ??= setTimeout(() => this.#release(), HOLD_MS).unref();

@@ -16,17 +16,19 @@ function historyOf(finished: string[], open: string[] = []): History {
 
 function replay(...finished: string[]) {
   const lines: string[] = [];
+  const marked: string[] = [];
   const stream = new Writable({
     write(chunk: Buffer, _, done) {
-      lines.push(chunk.toString().trim());
+      const line = chunk.toString().trim();
+      (line.startsWith("[prism replay]") ? marked : lines).push(line);
       done();
     },
   });
   const { log } = new Console(stream);
-  return { lines, log, stream, output: new ReplayOutput(historyOf(finished), new Set(finished), [stream]) };
+  return { lines, marked, log, stream, output: new ReplayOutput(historyOf(finished), new Set(finished), [stream]) };
 }
 
-test("output is dropped until the last recorded step", async () => {
+test("output is marked until the last recorded step", async () => {
   const { lines, log, stream, output } = replay("a", "b");
   log("old");
   output.noteStep("a");
@@ -34,6 +36,14 @@ test("output is dropped until the last recorded step", async () => {
   output.noteStep("b");
   log("new");
   assert.deepEqual(lines, ["new"]);
+});
+
+test("a marked copy keeps every line", () => {
+  const { marked, log, stream, output } = replay("a");
+  log("one\ntwo");
+  stream.write("unfinished");
+  output.noteStep("a");
+  assert.deepEqual(marked, ["[prism replay] one", "[prism replay] two", "[prism replay] unfinished"]);
 });
 
 test("a replay that diverges shows its output since the last recorded step", () => {

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use prism_protocol::Chunk;
 use prism_protocol::logs::{LinePage, LogBlock, LogFilter, LogRange, StoredLine};
 use prism_runtime::log_times;
-use prism_types::{Reason, Rejection};
+use prism_types::{REPLAY_MARK, Reason, Rejection};
 use regex::bytes::{Regex, RegexBuilder};
 
 use crate::segments::{modified, segments};
@@ -24,7 +24,7 @@ const COPY_STAMPS_MAX: usize = 16_384;
 /// How far a file's modification time may lag behind the clock.
 const MTIME_SLACK_NS: u64 = 2_000_000_000;
 
-/// A compiled [`LogFilter`]. The default matches all lines.
+/// A compiled [`LogFilter`]. The default matches all lines but those of replays.
 #[derive(Debug, Default)]
 pub struct LineMatcher {
     since: u64,
@@ -80,6 +80,12 @@ impl std::fmt::Debug for RangeReader<'_> {
 }
 
 impl RangeReader<'_> {
+    /// Only a search finds the lines of an agent's replay, because most of them repeat earlier ones.
+    fn selects(&self, matcher: &LineMatcher, time: u64, line: &[u8]) -> bool {
+        let is_replayed = self.range.origin.replica.is_none() && line.starts_with(REPLAY_MARK);
+        (!is_replayed || matcher.pattern.is_some()) && matcher.matches(time, line)
+    }
+
     fn block(&self, start: u64, end: u64, max: u64) -> io::Result<LogBlock> {
         let all = segments(self.dir, self.range.stream)?;
         let Chunk {
@@ -145,13 +151,13 @@ impl RangeReader<'_> {
                 break;
             }
             let (time, mut whole) = (time_at(&block, next), Cow::Borrowed(line));
-            if is_cut && (matcher.pattern.is_some() || !matcher.matches(time, line)) {
+            if is_cut && (matcher.pattern.is_some() || !self.selects(matcher, time, line)) {
                 let Some(completed) = self.whole_line(next, line)? else {
                     break;
                 };
                 whole = Cow::Owned(completed);
             }
-            if !matcher.matches(time, &whole) {
+            if !self.selects(matcher, time, &whole) {
                 next += whole.len() as u64;
                 continue;
             }
@@ -228,7 +234,7 @@ impl RangeReader<'_> {
                 if ends_line && count == wanted {
                     return Ok((start, count));
                 }
-                if matcher.matches(time_at(&block, offset), line) {
+                if self.selects(matcher, time_at(&block, offset), line) {
                     (start, count) = (offset, count + u64::from(ends_line));
                 }
                 end = offset;

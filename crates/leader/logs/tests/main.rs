@@ -34,7 +34,7 @@ impl TestNode {
         let origin = LogOrigin {
             owner: OWNER,
             id: Id(instance),
-            replica: Some((0, 1)),
+            replica: (Id(instance) != self.store.agent_log_id(OWNER)).then_some((0, 1)),
             ..LogOrigin::default()
         };
         self.store.register(&origin).unwrap();
@@ -304,4 +304,22 @@ fn only_an_unfinished_line_is_ended() {
     segments::end_lines(&dir).unwrap();
     assert_eq!(segments::tail(&dir, Stdout, 99).unwrap(), b"half\n");
     assert_eq!(segments::tail(&dir, Stderr, 99).unwrap(), b"whole\n");
+}
+
+#[tokio::test]
+async fn only_a_search_finds_the_lines_of_an_agents_replay() {
+    let (agent, workload) = ([node()], [node()]);
+    let log = "one\n[prism replay] one\n";
+    let agent_log = agent[0].store.agent_log_id(OWNER);
+    agent[0].print(agent_log.0, Stream::Stdout, 1, log);
+    workload[0].print(1, Stream::Stdout, 1, log);
+    let all = LogFilter::default;
+    let search = LogFilter {
+        grep: Some("one".to_owned()),
+        ..all()
+    };
+    assert_eq!(merged(&agent, all(), None).await, "one\n");
+    assert_eq!(merged(&agent, all(), Some(1)).await, "one\n");
+    assert_eq!(merged(&agent, search, None).await, log);
+    assert_eq!(merged(&workload, all(), None).await, log);
 }

@@ -1,7 +1,8 @@
-"""Keeps a replay from printing what an earlier process has printed.
+"""Marks the output of a replay, so that the log does not show old lines again.
 
-While a recorded step lies ahead, output is held. The request for such a step proves that an earlier
-process got this far, so the held output is dropped. In every other case it is written.
+While a recorded step lies ahead, each line is written with a mark, which Prism's log readers omit, and is also held.
+The request for such a step proves that an earlier process got this far, so the held output is dropped.
+In every other case it is written again, without the mark.
 """
 
 from __future__ import annotations
@@ -24,6 +25,7 @@ _HOLD_SECONDS = 5.0
 _HELD_CHARS_MAX = 1 << 20
 # The SDK's own messages report that something is wrong, so the output around them matters.
 _SDK_PREFIX = "prism: "
+_MARK = "[prism replay] "
 
 
 class _HeldText(NamedTuple):
@@ -56,6 +58,8 @@ class ReplayOutput:
         self._lock, self._ended = threading.RLock(), False
         self._on_end = threading.Event()
         self._held: list[_HeldText] = []
+        # The text after each stream's last newline, which has no marked copy yet.
+        self._unfinished: dict[Callable[[str], object], str] = {}
         self._chars = 0
         self._has_watcher = False
         self._streams = list(streams)
@@ -91,6 +95,8 @@ class ReplayOutput:
             self.end()
             return
         with self._lock:
+            for write in [write for write, text in self._unfinished.items() if text]:
+                self._write_marked(write, "\n")
             thread = threading.current_thread()
             is_main = thread is threading.main_thread()
             # Another thread may be further than it was before, unless the main one has waited for its end.
@@ -116,6 +122,7 @@ class ReplayOutput:
         """Write the held output."""
         with self._lock:
             held, self._held, self._chars = self._held, [], 0
+            self._unfinished.clear()
             for item in held:
                 with suppress(OSError, ValueError):  # The program may have closed the stream.
                     item.write(item.text)
@@ -160,11 +167,20 @@ class ReplayOutput:
                     self.end()
                 elif self._chars > _HELD_CHARS_MAX:
                     self.release()
-                elif not self._has_watcher:
-                    self._start_watcher()
+                else:
+                    self._write_marked(write, text)
+                    if not self._has_watcher:
+                        self._start_watcher()
                 return len(text)
 
         return filtered
+
+    def _write_marked(self, write: Callable[[str], object], text: str) -> None:
+        """Write whole lines only, so that unmarked output never continues a marked line."""
+        *lines, self._unfinished[write] = (self._unfinished.get(write, "") + text).split("\n")
+        if lines:
+            with suppress(OSError, ValueError):
+                write("".join(f"{_MARK}{line}\n" for line in lines))
 
     def _start_watcher(self) -> None:
         self._has_watcher = True

@@ -58,6 +58,7 @@ replayed_output() {
     write_typescript chatty; agent run programs/chatty.yaml --detach; completes chatty
     soon says '^done$' agent logs chatty
     same "$(agent logs chatty | paste -sd ' ')" 'starting between working dying working done'
+    says '^.prism replay. starting$' agent logs chatty --grep starting
 }
 
 external() {

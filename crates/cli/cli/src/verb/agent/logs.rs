@@ -7,7 +7,7 @@ use clap::Args;
 use prism_api::agent::{AgentState, AgentView};
 use prism_api::{Stream, routes};
 use prism_client::LogsQuery;
-use prism_types::{NodeId, Reason};
+use prism_types::{NodeId, Reason, ReplayLineFilter};
 
 use super::{follow, get, stream};
 use crate::exit::{Exit, Failure};
@@ -23,6 +23,8 @@ use crate::verb::workload::tail;
 const OPEN_WAIT: Duration = Duration::from_secs(10);
 
 /// Print the output of an agent.
+///
+/// Lines from replays are omitted, unless they match --grep.
 #[derive(Args, Debug)]
 pub struct LogsArgs {
     /// Agent name or ID
@@ -120,7 +122,7 @@ pub(super) struct LogReader<'a> {
     pub(super) out: &'a CliOutput,
     tail: Option<u32>,
     stderr_only: bool,
-    cursors: BTreeMap<(NodeId, Stream), (LogsQuery, TerminalFilter)>,
+    cursors: BTreeMap<(NodeId, Stream), (LogsQuery, ReplayLineFilter, TerminalFilter)>,
     last_node: Option<NodeId>,
     /// The fence of a run that has ended and was printed in full.
     drained: Option<u64>,
@@ -207,13 +209,16 @@ impl<'a> LogReader<'a> {
                 }
             };
             let is_stderr = self.stderr_only || stream == Stream::Stderr;
-            let (query, screen) = self.cursors.entry((node, stream)).or_default();
+            let (query, replays, screen) = self.cursors.entry((node, stream)).or_default();
             if let Some(lines) = self.tail {
                 query.offset = Some(tail::offset(open(&LogsQuery::default()).await?, lines).await?);
             }
-            let mut write = async |data: &[u8]| match out.forward(is_stderr, screen, data).await {
-                Err(closed) if closed.is_quiet() && out.ignores_broken_pipe => Ok(()),
-                written => written,
+            let mut write = async |data: &[u8]| {
+                let shown = replays.feed(data);
+                match out.forward(is_stderr, screen, &shown).await {
+                    Err(closed) if closed.is_quiet() && out.ignores_broken_pipe => Ok(()),
+                    written => written,
+                }
             };
             copy_to(out, &mut write, query, &open).await?;
         }

@@ -107,6 +107,17 @@ mod tests {
     }
 
     #[test]
+    fn models_for_other_media_have_no_price() {
+        for model in [
+            "gpt-4o-audio-preview",
+            "gpt-5-image",
+            "gemini-2.5-flash-tts",
+        ] {
+            assert_eq!(price_of(model, &PriceOverrides::new()), None, "{model}");
+        }
+    }
+
+    #[test]
     fn the_most_specific_override_wins() {
         let rates = |input| ModelPrice {
             rates: TokenRates {

@@ -27,3 +27,18 @@ fn a_failed_task_names_its_refused_call_and_is_deleted_with_its_records() {
 fn a_beam_that_finishes_without_a_daemon_is_counted_once() {
     run("beam_outlives_daemon");
 }
+
+#[test]
+fn a_run_that_is_repeated_with_a_higher_budget_pays_only_for_its_remaining_tasks() {
+    run("higher_budget");
+}
+
+#[test]
+fn a_limit_flag_of_a_deploy_replaces_an_override() {
+    run("deploy_after_override");
+}
+
+#[test]
+fn applying_a_file_warns_that_its_budget_is_overridden() {
+    run("apply_after_override");
+}

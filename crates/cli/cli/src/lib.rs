@@ -63,6 +63,7 @@ use server::Server;
 use settings::Globals;
 pub use settings::{debug_requested, without_empty_variables};
 use verb::job::JobCommand;
+use verb::model::{ModelCommand, PriceCommand};
 use verb::run::RunAccess;
 use verb::sweep::SweepCommand;
 use work::WorkCommand;
@@ -172,7 +173,9 @@ fn dispatch(cli: Cli, out: &CliOutput) -> CliResult {
             backend::require()?;
             run_to_completion(runtime()?, verb::secret::run(args, None, out))
         }
-        command @ (Command::Image(_) | Command::Volume(_))
+        command @ (Command::Image(_)
+        | Command::Volume(_)
+        | Command::Model(ModelCommand::Price(PriceCommand::Ls { .. })))
             if applies_to_local_runs(&globals, out)? =>
         {
             run_to_completion(

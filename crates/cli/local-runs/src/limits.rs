@@ -2,6 +2,7 @@
 
 use prism_api::{ApiRequest, JobView, routes};
 use prism_spec::{JobSpec, Submission};
+use prism_types::model::ModelBudget;
 use prism_types::{JobState, Resources};
 
 use crate::labels::RUN_LABEL;
@@ -14,6 +15,7 @@ pub fn work_digest(file: &Submission) -> Option<String> {
         let mut work = file.clone();
         (work.spec.resources, work.spec.timeout) = (Resources::default(), None);
         (work.spec.concurrency, work.spec.retries, work.spec.priority) = (None, 0, 0);
+        work.spec.attached.0.model_budget = ModelBudget::default();
         crate::digest::digest(&work)
     })
 }
@@ -34,7 +36,7 @@ pub fn retry(run: &JobView, file: &JobSpec, digest: &str) -> ApiRequest<(), JobV
     {
         return request;
     }
-    request
+    with_model_budget(request, file)
         .query("cpu", file.resources.cpu)
         .query("memory", file.resources.memory.0)
         .query("disk", file.resources.disk.0)
@@ -51,4 +53,19 @@ pub fn retry(run: &JobView, file: &JobSpec, digest: &str) -> ApiRequest<(), JobV
         .query("retries", file.retries)
         .query("priority", file.priority)
         .query("label", format!("{RUN_LABEL}={digest}"))
+}
+
+/// Servers without model APIs would refuse these parameters.
+fn with_model_budget(request: ApiRequest<(), JobView>, file: &JobSpec) -> ApiRequest<(), JobView> {
+    fn text(limit: Option<impl ToString>) -> String {
+        limit.map_or_else(|| "none".to_owned(), |it| it.to_string())
+    }
+    if file.attached.model_apis.is_empty() {
+        return request;
+    }
+    let budget = file.attached.model_budget;
+    request
+        .query("model_usd", text(budget.cost.map(|it| it.dollars())))
+        .query("model_tokens", text(budget.tokens))
+        .query("model_rate", text(budget.calls_per_minute))
 }

@@ -1,5 +1,6 @@
 //! Changes the limits of a finished job without affecting its completed results.
 
+use prism_types::model::ModelBudget;
 use prism_types::{Bytes, Labels, MilliCpu, Millis};
 
 use crate::{JobSpec, limits};
@@ -24,6 +25,8 @@ pub struct NewLimits {
     pub retries: Option<u32>,
     /// Scheduling priority.
     pub priority: Option<i32>,
+    /// Limits on model calls. The calls of earlier attempts still count.
+    pub model_budget: Option<ModelBudget>,
     /// New values for labels that the job has.
     pub labels: Labels,
 }
@@ -72,7 +75,11 @@ impl JobSpec {
                     .to_owned(),
             );
         }
+        if new.model_budget.is_some() && self.attached.model_apis.is_empty() {
+            return Err("the job has no `model_apis`, so it takes no model budget".to_owned());
+        }
         let mut next = self.clone();
+        next.attached.0.model_budget = new.model_budget.unwrap_or(self.attached.model_budget);
         next.resources.cpu = new.cpu.unwrap_or(self.resources.cpu);
         next.resources.memory = new.memory.unwrap_or(self.resources.memory);
         next.resources.disk = new.disk.unwrap_or(self.resources.disk);

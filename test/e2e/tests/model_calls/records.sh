@@ -26,3 +26,36 @@ beam_outlives_daemon() {
     crash s1; serve s1; healthy s1 s1
     same "$(used model_calls)" 3
 }
+
+higher_budget() {
+    # Each call uses 30 tokens, so the first run completes two of four tasks.
+    local common="command: 'python3 ask.py | grep -x 200 > /dev/null && echo 1', files: [ask.py], python: none, model_apis: ['${mock[1]}'], concurrency: 1"
+    seq 4 > lines
+    echo "{job: it, map: lines, $common}" > job.yaml
+    echo "{sweep: them, space: {n: [1, 2, 3, 4]}, $common}" > sweep.yaml
+    for file in job.yaml sweep.yaml; do
+        : > served
+        prismctl run "$file" --max-model-tokens 60 || true
+        has_served 2
+        prismctl run "$file" --max-model-tokens 120
+        has_served 4
+    done
+}
+
+deploy_after_override() {
+    start_server
+    mkdir web; echo 'worker: sleep 600' > web/Procfile; touch web/main.py
+    prismctl deploy web --image host --build-network none "${mock[@]:0:2}" --max-model-usd 1
+    prismctl model budget web --max-model-usd 50
+    prismctl deploy web --no-build --max-model-usd 1
+    same "$(prismctl model budget web -o json | field 'int(usd)')" 1
+}
+
+apply_after_override() {
+    start_server
+    echo "{workload: it, command: sleep 600, model_apis: ['${mock[1]}'], model_budget: {usd: 1}}" > it.yaml
+    prismctl workload apply it.yaml
+    prismctl model budget it --max-model-usd 50
+    prismctl workload apply it.yaml 2> said
+    says 'does not apply' cat said
+}

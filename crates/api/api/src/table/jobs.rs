@@ -124,6 +124,9 @@ declare_routes! {
             ),
             param("retries", ParamKind::Text, "New `retries` for a finished job"),
             param("priority", ParamKind::Text, "New `priority` for a finished job"),
+            param("model_usd", ParamKind::Text, "New `model_budget.usd` for a finished job; `none` for no limit"),
+            param("model_tokens", ParamKind::Text, "New `model_budget.tokens` for a finished job; `none` for no limit"),
+            param("model_rate", ParamKind::Text, "New `model_budget.calls_per_minute` for a finished job; `none` for no limit"),
             param(
                 "label",
                 ParamKind::Texts,

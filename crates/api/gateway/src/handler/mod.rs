@@ -9,6 +9,7 @@ pub(crate) mod list;
 pub(crate) mod locks;
 pub(crate) mod log_encoder;
 pub(crate) mod memory_budget;
+pub(crate) mod model_limits;
 pub(crate) mod output_event;
 pub(crate) mod query;
 pub(crate) mod registry;

@@ -176,11 +176,13 @@ impl<'a> Draft<'a> {
     /// Orders the changes so that an agent exists whenever its dependent records do.
     pub fn into_changes(mut self) -> Result<Vec<AgentChange>> {
         let mut changes = Vec::new();
+        let kept = (self.agents.values()).filter(|it| !self.deleted.contains(&it.id));
+        let held = Vec::from_iter(kept.filter(|it| self.has_held_step(it)).map(|it| it.id));
         for (id, mut agent) in self.agents {
             if self.deleted.contains(&id) {
                 continue;
             }
-            runs::plan_stop(&mut agent, self.now);
+            runs::plan_stop(&mut agent, held.contains(&id), self.now);
             let old = self.table.agent(id).map(Arc::as_ref);
             if old == Some(&agent) {
                 continue;

@@ -11,9 +11,11 @@ use crate::{
 
 /// The time that a program has to exit after it calls `complete` or `fail`.
 const EXIT_GRACE: Millis = Millis(5_000);
+/// The time that a person has to raise a limit on model calls before a waiting step parks.
+const MODEL_LIMIT_GRACE: Millis = Millis(24 * 3_600_000);
 
 /// Derives from the rest of the record whether and when the process must stop.
-pub(super) fn plan_stop(agent: &mut AgentRecord, now: TimeMs) {
+pub(super) fn plan_stop(agent: &mut AgentRecord, has_held_step: bool, now: TimeMs) {
     let keeps_frozen =
         agent.phase == AgentPhase::Waiting && agent.is_frozen() && !agent.is_paused();
     let needed = agent.needs_run() || keeps_frozen;
@@ -32,6 +34,7 @@ pub(super) fn plan_stop(agent: &mut AgentRecord, now: TimeMs) {
         AgentPhase::Completed | AgentPhase::Failed => EXIT_GRACE,
         AgentPhase::Cancelled => Millis(0),
         _ if agent.counts.running_steps == agent.counts.overdue_steps => Millis(0),
+        _ if has_held_step && !run.replace => agent.grace.max(MODEL_LIMIT_GRACE),
         _ => agent.grace,
     };
     let deadline = now
@@ -42,6 +45,16 @@ pub(super) fn plan_stop(agent: &mut AgentRecord, now: TimeMs) {
 }
 
 impl Draft<'_> {
+    /// Whether a step that a stop would park may be waiting for a limit on model calls.
+    pub fn has_held_step(&self, agent: &AgentRecord) -> bool {
+        let would_park =
+            |step: &StepRecord| step.state == StepState::Running && step.on_crash == OnCrash::Park;
+        agent.is_paused()
+            && agent.counts.running_steps > 0
+            && self.awaits_model_limit(agent.id)
+            && self.open_steps(agent.id).iter().any(would_park)
+    }
+
     pub fn is_current(&self, id: AgentId, instance: InstanceId) -> bool {
         self.table
             .agent(id)

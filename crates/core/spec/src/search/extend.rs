@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::listing::{PointList, real_parameters};
 use super::{Condition, ExtendError, Method, Plan, SpecChange};
+use crate::Attachments;
 use crate::job::{JobSpec, Work};
 use crate::sweep::{Dimension, Search, SweepWork};
 use crate::values::{get, identity, identity_with, values};
@@ -136,8 +137,8 @@ impl JobSpec {
             ),
             (
                 Other,
-                "image settings, inputs, network, services, secrets, model_apis, model_budget, devices or named volumes",
-                self.attached.as_written() == file.attached.as_written(),
+                "image settings, inputs, network, services, secrets, model_apis, devices or named volumes",
+                self.attached_with_budget_of(file).as_written() == file.attached.as_written(),
             ),
             (Other, "isolation", self.isolation == file.isolation),
             (
@@ -164,6 +165,14 @@ impl JobSpec {
             return Err(ExtendError { change, message });
         }
         Ok(())
+    }
+
+    /// A model budget is a limit like any other, so a new one leaves the results valid.
+    fn attached_with_budget_of(&self, file: &Self) -> Attachments {
+        Attachments {
+            model_budget: file.attached.model_budget,
+            ..self.attached.0.clone()
+        }
     }
 
     /// Enlarges a Bayesian search by the number of `chosen` points outside its space. Returns
@@ -257,7 +266,7 @@ impl JobSpec {
             group: self.group.clone(),
             labels,
             image: self.image.clone(),
-            attached: self.attached.clone(),
+            attached: prism_types::Keyed(self.attached_with_budget_of(file)),
             project: prism_types::Keyed(self.project.with_beam_versions_of(&file.project)),
             ..file.clone()
         })

@@ -1,5 +1,6 @@
 //! The limits on model calls, and the committed totals that count against them.
 
+use prism_types::agent::UpgradePolicy;
 use prism_types::model::{ModelBudget, ModelSpend};
 use prism_types::{AgentId, Id, InstanceId, JobId, Name, TimeMs, WorkloadId};
 
@@ -76,6 +77,11 @@ impl State {
             .map_or(of_spec, |it| it.budget)
     }
 
+    /// Whether a later change has replaced the budget in the work's spec.
+    pub fn has_model_budget_override(&self, work: Id) -> bool {
+        self.model_budget(work) != self.spec_model_budget(work)
+    }
+
     /// A sub-agent shares its parent's spec, whose budget belongs to the top-level agent.
     pub(super) fn spec_model_budget(&self, work: Id) -> ModelBudget {
         let attached = || match self.work_subject(work)? {
@@ -84,7 +90,11 @@ impl State {
             Subject::Workload(id) => Some(&self.workload_spec(id)?.attached),
             Subject::Agent(id) => {
                 let agent = self.agents.agent(id).filter(|it| it.parent.is_none())?;
-                Some(&self.agent_program(agent)?.instance.attached)
+                // An agent moves to a new version between turns, and a spent budget holds its turn open.
+                let followed = self.agents.type_of(agent);
+                let followed = followed.filter(|it| it.upgrade != UpgradePolicy::Pinned);
+                let program = followed.map_or(&agent.program, |it| &it.serving().template.program);
+                Some(&self.agent_programs.get(program)?.program.instance.attached)
             }
             _ => None,
         };

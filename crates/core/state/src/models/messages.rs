@@ -37,7 +37,7 @@ impl ScopeUsage<'_> {
     pub fn unpriced_message(&self, model: &str) -> String {
         let (name, model) = (self.name(), &model[..model.floor_char_boundary(200)]);
         format!(
-            "model {model:?} has no price, and {name} limits cost; set one with `prismctl model price set {model:?} --input-usd N --output-usd N`"
+            "model {model:?} has no price, and {name} limits cost; limit tokens instead, or set a price on the server with `prismctl model price set {model:?} --input-usd N --output-usd N`"
         )
     }
 

@@ -18,8 +18,8 @@ use prism_types::{Name, Reason};
 use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
+use crate::handler::model_limits;
 use crate::handler::{list, response};
-use crate::routes::models::limits;
 
 fn view(state: &State, check: &AllowanceCheck<'_>, record: &AllowanceRecord) -> AllowanceView {
     let [cpu, memory, gpu] = usage_hours(state.allowance_usage(record));
@@ -170,7 +170,7 @@ pub(crate) async fn set(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Respo
             old.memory_gib_hours,
         )?,
         gpu_hours: updated("gpu_hours", body.gpu_hours.as_deref(), old.gpu_hours)?,
-        models: limits::updated(
+        models: model_limits::updated(
             old.models,
             [
                 ("model_usd", body.model_usd.as_deref()),

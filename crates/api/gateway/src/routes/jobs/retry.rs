@@ -10,6 +10,7 @@ use prism_types::{JobId, parse_duration};
 use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
+use crate::handler::model_limits;
 
 pub(crate) async fn command(
     app: &App,
@@ -22,7 +23,7 @@ pub(crate) async fn command(
             .map(|(key, value)| (key.to_owned(), value.to_owned()))
             .ok_or("expected KEY=VALUE")
     };
-    let limits = NewLimits {
+    let mut limits = NewLimits {
         cpu: parameter(request, "cpu", str::parse)?,
         memory: parameter(request, "memory", str::parse)?,
         disk: parameter(request, "disk", str::parse)?,
@@ -34,6 +35,7 @@ pub(crate) async fn command(
         })?,
         retries: parameter(request, "retries", str::parse)?,
         priority: parameter(request, "priority", str::parse)?,
+        model_budget: None,
         labels: request
             .query
             .values("label")
@@ -41,7 +43,10 @@ pub(crate) async fn command(
             .collect::<Result<_, _>>()
             .map_err(|why| wrong("label", why))?,
     };
-    if limits == NewLimits::default() {
+    let model_fields =
+        ["model_usd", "model_tokens", "model_rate"].map(|name| (name, request.query.text(name)));
+    let changes_budget = model_fields.iter().any(|(_, text)| text.is_some());
+    if limits == NewLimits::default() && !changes_budget {
         return Ok(
             tasks.map_or(Command::Job(JobCommand::Retry { id }), |tasks| {
                 Command::Job(JobCommand::RetryTasks { id, tasks })
@@ -53,6 +58,10 @@ pub(crate) async fn command(
         .read(|s| s.job(id).map(|job| job.spec().clone()))
         .await;
     let old = old.ok_or_else(|| ApiError::not_found(format!("job {id} no longer exists")))?;
+    if changes_budget {
+        let budget = model_limits::updated(old.attached.model_budget, model_fields)?;
+        limits.model_budget = Some(budget);
+    }
     let spec = Arc::new(old.with_limits(limits).map_err(ApiError::invalid)?);
     Ok(Command::Job(JobCommand::RetryWith { id, spec, tasks }))
 }

@@ -6,11 +6,11 @@ use prism_api::{ModelBudgetUpdate, ModelBudgetView, WorkType};
 use prism_state::{Command, ModelCommand, State};
 use prism_types::model::NanoUsd;
 
-use super::limits;
 use super::work::MeteredWork;
 use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
+use crate::handler::model_limits;
 use crate::handler::response;
 use crate::middleware::idempotency;
 
@@ -58,7 +58,7 @@ pub(super) async fn set(app: &App, request: &ApiRequest) -> ApiResult<Response<B
     ];
     let _turn = app.locks.turn(format!("model budget {}", work.id)).await;
     let old = app.control.read(|s| s.model_budget(work.id)).await;
-    let budget = limits::updated(old, fields)?;
+    let budget = model_limits::updated(old, fields)?;
     let has_limit = fields.iter().any(|(_, text)| text.is_some());
     let accepts = body.accept_unmetered == Some(true);
     let mut commands = Vec::from_iter(accepts.then_some(ModelCommand::AcceptUnmetered(work.id)));

@@ -4,7 +4,6 @@ mod budgets;
 mod call_view;
 mod calls;
 pub(crate) mod handlers;
-pub(crate) mod limits;
 mod node_calls;
 mod prices;
 mod work;

@@ -59,7 +59,7 @@ pub(crate) async fn apply(app: &App, request: &ApiRequest) -> ApiResult<Response
     let mut applied = outcome(app, request, reply).await?;
     applied.created = applied.workload.id == prepared.new_id;
     applied.changed |= changes_volumes;
-    applied.warnings = prepared.warnings;
+    applied.warnings.extend(prepared.warnings);
     if applied.changed {
         applied
             .warnings
@@ -113,11 +113,22 @@ pub(super) async fn outcome(
         return Err(unexpected_reply(&reply));
     };
     let workload = super::detailed_view(app, request, id).await?;
+    let overrides_spec = request.route.op == Op::WorkloadApply
+        && app
+            .control
+            .read(|s| s.has_model_budget_override(id.0))
+            .await;
+    let warning = overrides_spec.then(|| {
+        format!(
+            "the file's `model_budget` does not apply, because the budget was changed later; see and set it with: prismctl model budget {}",
+            workload.name
+        )
+    });
     Ok(WorkloadApplied {
         created: false,
         changed,
         revision,
-        warnings: Vec::new(),
+        warnings: Vec::from_iter(warning),
         data_impact: Vec::new(),
         workload,
     })

@@ -13,7 +13,7 @@ use super::target::{DeployTarget, repository_url};
 use crate::exit::{CliResult, Exit, Failure};
 use crate::output::CliOutput;
 use crate::server::Server;
-use crate::verb::workload;
+use crate::verb::{model, workload};
 
 fn patch(current: &AppSettings, args: &DeployArgs) -> Result<AppSettings, Failure> {
     let mut patch = SettingsPatch::new(current);
@@ -149,18 +149,23 @@ pub(super) async fn deploy(
             target.name
         ));
     }
-    let has_public_port = |all: &[WorkloadView]| {
-        let mut ports = all.iter().flat_map(|it| &it.published);
-        ports.any(|port| {
-            port.address
-                .parse()
-                .is_ok_and(|ip: std::net::IpAddr| !ip.is_loopback())
-        })
-    };
     if has_public_port(&applied.app.workloads)
         && before.is_none_or(|it| !has_public_port(&it.workloads))
     {
         out.note("everyone who can reach a node can open this port; to keep it private, pass --publish 127.0.0.1:0");
     }
-    change.wait(applied, server, out).await
+    let workloads = change.wait(applied, server, out).await?;
+    // A deploy that fails must leave the limits as they were.
+    let limits = model::set_limits(&workloads, &args.settings.models.limits, server);
+    limits.await.map_err(Failure::after_change)?;
+    Ok(workloads)
+}
+
+fn has_public_port(workloads: &[WorkloadView]) -> bool {
+    let mut ports = workloads.iter().flat_map(|it| &it.published);
+    ports.any(|port| {
+        port.address
+            .parse()
+            .is_ok_and(|ip: std::net::IpAddr| !ip.is_loopback())
+    })
 }

@@ -1,7 +1,7 @@
 //! `model budget`.
 
 use clap::Args;
-use prism_api::{ModelBudgetUpdate, ModelBudgetView, routes};
+use prism_api::{ModelBudgetUpdate, ModelBudgetView, WorkloadView, routes};
 use prism_types::Reason;
 
 use super::amounts::{dollars, total_cost, with_limit};
@@ -24,6 +24,30 @@ pub fn limit_update(limits: &ModelLimitArgs) -> Option<ModelBudgetUpdate> {
         accept_unmetered: None,
     };
     (update != ModelBudgetUpdate::default()).then_some(update)
+}
+
+/// Applies the limit flags to workloads with model APIs. An earlier `model budget` would otherwise
+/// keep overriding a limit that the spec already has.
+pub async fn set_limits(
+    workloads: &[WorkloadView],
+    limits: &ModelLimitArgs,
+    server: &Server,
+) -> Result<(), Failure> {
+    let Some(update) = limit_update(limits) else {
+        return Ok(());
+    };
+    for id in workloads.iter().map(|it| it.id.to_string()) {
+        if server
+            .call(routes::ModelBudgetGet.at(&id))
+            .await?
+            .has_model_apis
+        {
+            server
+                .call(routes::ModelBudgetSet.at(&id).json(&update))
+                .await?;
+        }
+    }
+    Ok(())
 }
 
 /// Show or change the model budget of a job, sweep, sandbox, workload or agent.

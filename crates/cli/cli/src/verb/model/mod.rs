@@ -8,7 +8,8 @@ mod price;
 
 use clap::Subcommand;
 
-pub use budget::{limit_update, metered_summary};
+pub use budget::{limit_update, metered_summary, set_limits};
+pub use price::PriceCommand;
 
 use crate::exit::{CliResult, Exit};
 use crate::output::CliOutput;

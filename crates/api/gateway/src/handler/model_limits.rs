@@ -1,4 +1,4 @@
-//! Parses changes to the model limits of budgets and allowances.
+//! Parses changes to the model limits of budgets, allowances and retried jobs.
 
 use prism_types::model::{ModelBudget, NanoUsd};
 

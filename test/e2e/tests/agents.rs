@@ -17,7 +17,7 @@ every_test!(group(agents), needs(namespaces));
 pub(crate) fn run(account: &str, script: &str) {
     // The ordinary account may be unable to read the checkout.
     let tests = TestEnv::repo("test/e2e/tests");
-    let prepare = format!("cp '{tests}'/{{operations/machines.sh,agents/shell/*.*}} .");
+    let prepare = format!("cp '{tests}'/{{operations/machines.sh,agents/shell/*.*,agents/replay/slot_files.py}} .");
     let lines = format!(". ./machines.sh; . ./helpers.sh; . ./{script}; shut_down");
     on_machine_as(account, &prepare, &lines);
 }
@@ -54,6 +54,16 @@ fn a_commands_edits_in_its_default_directory_survive_idle_stops() {
 #[needs(root)]
 fn an_ordinary_accounts_working_directory_survives_idle_stops() {
     run(AS_USER, "workdir.sh");
+}
+
+#[test]
+fn writes_to_watched_files_survive_a_crash() {
+    run(AS_ROOT, "watched-files.sh");
+}
+
+#[test]
+fn an_ordinary_accounts_writes_to_watched_files_survive_a_crash() {
+    run(AS_USER, "watched-files.sh");
 }
 
 #[test]
@@ -198,6 +208,11 @@ fn a_replay_that_exits_early_parks() {
 #[test]
 fn an_edited_prompt_parks_the_agent_before_it_repeats_an_effect() {
     run(AS_ROOT, "divergence.sh");
+}
+
+#[test]
+fn the_node_answers_a_replay_and_the_leader_judges_it() {
+    run(AS_ROOT, "prefetch.sh");
 }
 
 #[test]

@@ -2,8 +2,8 @@
 //! journals and directory versions.
 //!
 //! Servers store *objects* of at most 64 KiB by namespace and digest. A *blob* is one object, or an
-//! object that lists the blob's parts. A *directory version* is a blob that holds a [`Manifest`].
-//! This crate has the formats, the calls and the leader's logic. It opens no files.
+//! object that lists the blob's parts. A *directory version* is a blob that holds a [`Manifest`],
+//! or lists its pages. This crate has the formats, the calls and the leader's logic. It opens no files.
 
 #![forbid(unsafe_code)]
 
@@ -12,10 +12,12 @@ mod collection;
 mod error;
 mod layout;
 mod manifest;
+mod pages;
 mod pins;
 mod quorum;
 mod replicated;
 mod roots;
+mod versions;
 
 pub use calls::{BlobAnswer, BlobCall, BlobRequest, ListedObject};
 pub use error::BlobError;
@@ -27,6 +29,7 @@ pub use manifest::{
     Entry, EntryKind, FileContent, MAX_DIRECTORY_BYTES, MAX_ENTRIES, MAX_PATH_BYTES, Manifest,
     SAVED_MODE_BITS, WORKDIR_CHANGES, WORKDIR_ORIGINALS,
 };
+pub use pages::{PAGE_ENTRIES, PageEntry, PageRef, VersionBlob, page_batches, starts_page};
 pub use prism_agents::BlobRef;
 pub use replicated::{BlobCluster, BlobLedger, ReplicatedBlobs, ServerSet};
 pub use roots::{LiveRoots, Root};

@@ -1,8 +1,10 @@
-//! The file list of a directory version: a format byte, then the entries in postcard.
+//! The file list of a directory version: a format byte, then the entries in postcard. A long list
+//! is stored in [pages](crate::pages) instead.
 
 use std::collections::HashSet;
 
 use bytes::Bytes;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::{BlobError, OBJECT_BYTES, ObjectId};
@@ -30,9 +32,9 @@ pub struct Manifest {
     pub entries: Vec<Entry>,
 }
 
-/// A file, directory or link.
+/// A file, directory or link. `L` identifies the first name of a hard-linked file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Entry {
+pub struct Entry<L = u32> {
     /// Relative to the root, and not always UTF-8.
     pub path: Vec<u8>,
     /// Permission bits.
@@ -40,20 +42,20 @@ pub struct Entry {
     /// Modification time in Unix seconds and nanoseconds.
     pub modified: (i64, u32),
     /// The type and content.
-    pub kind: EntryKind,
+    pub kind: EntryKind<L>,
 }
 
 /// The type and content of an [`Entry`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum EntryKind {
+pub enum EntryKind<L = u32> {
     /// A directory.
     Directory,
     /// A regular file.
     File(FileContent),
     /// A symbolic link and its target, which Prism never follows.
     Symlink(Vec<u8>),
-    /// Another name of the earlier file with this index.
-    HardLink(u32),
+    /// Another name of the earlier file with this index or, in a page, this path.
+    HardLink(L),
 }
 
 /// The content of a regular file.
@@ -73,6 +75,65 @@ impl FileContent {
             let length = (self.size - offset).min(OBJECT_BYTES as u64);
             Some(((*id)?, offset, length as usize))
         })
+    }
+
+    /// The chunks that are not all zeros.
+    pub fn objects(&self) -> impl Iterator<Item = ObjectId> {
+        self.chunks.iter().flatten().copied()
+    }
+
+    pub(crate) fn stored_bytes(&self) -> u64 {
+        let chunks = self.stored_chunks();
+        chunks.map(|(.., length)| length as u64).sum()
+    }
+}
+
+impl<L> Entry<L> {
+    /// Returns the content of an [`EntryKind::File`].
+    pub fn content(&self) -> Option<&FileContent> {
+        match &self.kind {
+            EntryKind::File(content) => Some(content),
+            _ => None,
+        }
+    }
+
+    /// Returns the target of a symbolic link.
+    pub fn link_target(&self) -> Option<&Vec<u8>> {
+        match &self.kind {
+            EntryKind::Symlink(target) => Some(target),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn map_link<M>(&self, map: impl FnOnce(&L) -> M) -> Entry<M> {
+        Entry {
+            path: self.path.clone(),
+            mode: self.mode,
+            modified: self.modified,
+            kind: match &self.kind {
+                EntryKind::Directory => EntryKind::Directory,
+                EntryKind::File(content) => EntryKind::File(content.clone()),
+                EntryKind::Symlink(target) => EntryKind::Symlink(target.clone()),
+                EntryKind::HardLink(first) => EntryKind::HardLink(map(first)),
+            },
+        }
+    }
+
+    pub(crate) fn is_well_formed(&self, is_valid_link: impl FnOnce(&L) -> bool) -> bool {
+        let has_valid_kind = match &self.kind {
+            EntryKind::Directory => true,
+            EntryKind::File(file) => {
+                file.chunks.len() as u64 == file.size.div_ceil(OBJECT_BYTES as u64)
+            }
+            EntryKind::Symlink(target) => is_path(target),
+            EntryKind::HardLink(first) => is_valid_link(first),
+        };
+        let mut names = self.path.split(|byte| *byte == b'/');
+        has_valid_kind
+            && is_path(&self.path)
+            && !names.any(|name| matches!(name, b"" | b"." | b".."))
+            && self.mode & !SAVED_MODE_BITS == 0
+            && self.modified.1 < 1_000_000_000
     }
 }
 
@@ -95,25 +156,19 @@ impl Manifest {
 
     /// Returns the content of the entry with this index, if it is an [`EntryKind::File`].
     pub fn content(&self, at: usize) -> Option<&FileContent> {
-        match &self.entries.get(at)?.kind {
-            EntryKind::File(content) => Some(content),
-            _ => None,
-        }
+        self.entries.get(at)?.content()
     }
 
     /// The total size of all files, without holes.
     pub fn stored_bytes(&self) -> u64 {
-        let files = (0..self.entries.len()).filter_map(|at| self.content(at));
-        let chunks = files.flat_map(FileContent::stored_chunks);
-        chunks.map(|(.., length)| length as u64).sum()
+        let files = self.entries.iter().filter_map(Entry::content);
+        files.map(FileContent::stored_bytes).sum()
     }
 
     /// The chunks of all files.
     pub fn objects(&self) -> HashSet<ObjectId> {
-        let files = (0..self.entries.len()).filter_map(|at| self.content(at));
-        files
-            .flat_map(|file| file.chunks.iter().flatten().copied())
-            .collect()
+        let files = self.entries.iter().filter_map(Entry::content);
+        files.flat_map(FileContent::objects).collect()
     }
 
     /// Encodes the manifest.
@@ -128,56 +183,53 @@ impl Manifest {
     /// # Errors
     /// `Invalid`.
     pub fn decode(bytes: &[u8]) -> Result<Self, BlobError> {
-        let invalid =
-            |why: &str| BlobError::Invalid(format!("the saved directory is invalid: {why}"));
-        let [FORMAT, body @ ..] = bytes else {
-            return Err(invalid("this version of Prism does not know its format"));
-        };
-        if postcard::from_bytes::<usize>(body).is_ok_and(|count| count > MAX_ENTRIES) {
-            return Err(invalid("it has too many files"));
-        }
-        let manifest: Self = postcard::from_bytes(body).map_err(|e| invalid(&e.to_string()))?;
+        let entries = decode_list(FORMAT, bytes)?;
+        Self { entries }.validated()
+    }
+
+    pub(crate) fn validated(self) -> Result<Self, BlobError> {
         let mut total = 0_u64;
-        for at in 0..manifest.entries.len() {
-            total = total.saturating_add(manifest.content(at).map_or(0, |file| file.size));
+        for (at, entry) in self.entries.iter().enumerate() {
+            total = total.saturating_add(entry.content().map_or(0, |file| file.size));
             if total > MAX_DIRECTORY_BYTES {
                 return Err(invalid("it is too large"));
             }
-            if !manifest.has_valid_path(at) || !manifest.has_valid_content(at) {
+            let is_earlier_file =
+                |first: &u32| (*first as usize) < at && self.content(*first as usize).is_some();
+            if !entry.is_well_formed(is_earlier_file) || !self.has_valid_position(at) {
                 return Err(invalid(&format!("entry {at} is malformed")));
             }
         }
-        Ok(manifest)
+        Ok(self)
     }
 
-    fn has_valid_path(&self, at: usize) -> bool {
+    fn has_valid_position(&self, at: usize) -> bool {
         let path = &self.entries[at].path;
-        let mut halves = path.rsplitn(2, |byte| *byte == b'/');
+        let parent = path.rsplitn(2, |byte| *byte == b'/').nth(1);
         let is_directory = |at: usize| self.entries[at].kind == EntryKind::Directory;
-        is_path(path)
-            && (at == 0 || self.entries[at - 1].path < *path)
-            && !matches!(halves.next(), Some(b"" | b"." | b".."))
-            && halves
-                .next()
-                .is_none_or(|parent| self.position(parent).is_some_and(is_directory))
-    }
-
-    fn has_valid_content(&self, at: usize) -> bool {
-        let entry = &self.entries[at];
-        let is_valid = match &entry.kind {
-            EntryKind::Directory => true,
-            EntryKind::File(file) => {
-                file.chunks.len() as u64 == file.size.div_ceil(OBJECT_BYTES as u64)
-            }
-            EntryKind::Symlink(target) => is_path(target),
-            EntryKind::HardLink(first) => {
-                (*first as usize) < at && self.content(*first as usize).is_some()
-            }
-        };
-        is_valid && entry.mode & !SAVED_MODE_BITS == 0 && entry.modified.1 < 1_000_000_000
+        (at == 0 || self.entries[at - 1].path < *path)
+            && parent.is_none_or(|parent| self.position(parent).is_some_and(is_directory))
     }
 }
 
-fn is_path(path: &[u8]) -> bool {
+pub(crate) fn invalid(why: &str) -> BlobError {
+    BlobError::Invalid(format!("the saved directory is invalid: {why}"))
+}
+
+/// Decodes a format byte and a list of at most [`MAX_ENTRIES`] items.
+pub(crate) fn decode_list<T: DeserializeOwned>(
+    format: u8,
+    bytes: &[u8],
+) -> Result<Vec<T>, BlobError> {
+    let Some(body) = bytes.strip_prefix(&[format]) else {
+        return Err(invalid("this version of Prism does not know its format"));
+    };
+    if postcard::from_bytes::<usize>(body).is_ok_and(|count| count > MAX_ENTRIES) {
+        return Err(invalid("it has too many files"));
+    }
+    postcard::from_bytes(body).map_err(|e| invalid(&e.to_string()))
+}
+
+pub(crate) fn is_path(path: &[u8]) -> bool {
     (1..=MAX_PATH_BYTES).contains(&path.len()) && !path.contains(&0)
 }

@@ -1,4 +1,4 @@
-//! The leader's interface to blobs, archives and directory versions.
+//! The leader's interface to blobs, archives and saved files.
 
 use std::sync::Arc;
 
@@ -11,8 +11,8 @@ use crate::collection::CollectorState;
 use crate::pins::ObjectPins;
 use crate::roots::{decode_archive, encode_archive};
 use crate::{
-    BlobAnswer, BlobCall, BlobError, BlobRef, FULL_BATCH, FileContent, LiveRoots, Manifest,
-    OBJECT_BYTES, ObjectId, Root, join, parts, split,
+    BlobAnswer, BlobCall, BlobError, BlobRef, FULL_BATCH, FileContent, LiveRoots, OBJECT_BYTES,
+    join, parts, split,
 };
 
 /// Batches kept in memory for slow servers after a majority has them.
@@ -134,28 +134,6 @@ impl ReplicatedBlobs {
         join(blob, head, &parts)
     }
 
-    /// Validates an uploaded directory version and ensures that a majority has all of it.
-    /// `committed` is the agent's current version, whose objects need no check.
-    pub async fn make_version_durable(
-        &self,
-        namespace: &Name,
-        version: BlobRef,
-        committed: Option<BlobRef>,
-    ) -> Result<(), BlobError> {
-        let objects = self.objects_of(namespace, Root::Directory(version)).await?;
-        let ids = Vec::from_iter(objects);
-        let mut unconfirmed: Vec<ObjectId> = self.ledger.pins.renew(namespace, &ids);
-        if !unconfirmed.is_empty()
-            && let Some(committed) = committed
-            && let Ok(durable) = self.objects_of(namespace, Root::Directory(committed)).await
-        {
-            unconfirmed.retain(|id| !durable.contains(id));
-        }
-        self.replicate(namespace, &unconfirmed).await?;
-        self.ledger.pins.set_durable(namespace, &ids, true);
-        Ok(())
-    }
-
     /// Stores an archive, which keeps the payloads in `references` from being collected.
     pub async fn put_archive(
         &self,
@@ -173,15 +151,6 @@ impl ReplicatedBlobs {
         archive: BlobRef,
     ) -> Result<Bytes, BlobError> {
         Ok(decode_archive(&self.get(namespace, archive).await?)?.1)
-    }
-
-    /// Lists the files of a directory version.
-    pub async fn manifest(
-        &self,
-        namespace: &Name,
-        version: BlobRef,
-    ) -> Result<Manifest, BlobError> {
-        Manifest::decode(&self.get(namespace, version).await?)
     }
 
     /// Reads up to 2 MiB of a file. The result is empty at its end.

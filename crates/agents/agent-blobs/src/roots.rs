@@ -6,8 +6,9 @@ use std::collections::{BTreeMap, HashSet};
 use bytes::Bytes;
 use prism_types::Name;
 
+use crate::pages::chunks_of;
 use crate::{
-    BlobError, BlobRef, FULL_BATCH, Manifest, OBJECT_BYTES, ObjectId, ReplicatedBlobs, parts,
+    BlobError, BlobRef, FULL_BATCH, OBJECT_BYTES, ObjectId, PageRef, ReplicatedBlobs, parts,
 };
 
 const ARCHIVE_FORMAT: u8 = 1;
@@ -17,7 +18,7 @@ const ARCHIVE_FORMAT: u8 = 1;
 pub enum Root {
     /// A value that references nothing.
     Payload(BlobRef),
-    /// A manifest, which references chunks.
+    /// A directory version, which references chunks directly or through pages.
     Directory(BlobRef),
     /// An agent's archived journal, which references payloads.
     Archive(BlobRef),
@@ -49,17 +50,42 @@ pub(crate) fn decode_archive(archive: &Bytes) -> Result<(Vec<BlobRef>, Bytes), B
     Ok((references, archive.slice_ref(body)))
 }
 
+/// A blob that must be read, because it may reference other objects.
+#[derive(Clone, Copy)]
+enum PendingBlob {
+    Root(Root),
+    Page(PageRef),
+}
+
+impl PendingBlob {
+    fn blob(self) -> BlobRef {
+        match self {
+            Self::Root(root) => root.blob(),
+            Self::Page(page) => page.blob,
+        }
+    }
+}
+
 #[derive(Default)]
 struct Traversal {
     objects: HashSet<ObjectId>,
-    pending: Vec<Root>,
+    pages: HashSet<PageRef>,
+    pending: Vec<PendingBlob>,
 }
 
 impl Traversal {
     fn add(&mut self, root: Root) {
         self.objects.insert(root.blob().into());
         if !matches!(root, Root::Payload(blob) if blob.size <= OBJECT_BYTES as u64) {
-            self.pending.push(root);
+            self.pending.push(PendingBlob::Root(root));
+        }
+    }
+
+    /// A page that several versions share is read once.
+    fn add_page(&mut self, page: PageRef) {
+        if self.pages.insert(page) {
+            self.objects.insert(page.blob.into());
+            self.pending.push(PendingBlob::Page(page));
         }
     }
 }
@@ -78,11 +104,11 @@ impl ReplicatedBlobs {
         while !traversal.pending.is_empty() {
             let batch_start = traversal.pending.len().saturating_sub(FULL_BATCH);
             let batch = traversal.pending.split_off(batch_start);
-            let ids = Vec::from_iter(batch.iter().map(|root| ObjectId::from(root.blob())));
+            let ids = Vec::from_iter(batch.iter().map(|next| ObjectId::from(next.blob())));
             let heads = self.find(namespace, &ids).await;
-            for (root, head) in batch.into_iter().zip(heads) {
+            for (next, head) in batch.into_iter().zip(heads) {
                 let visited = match head {
-                    Ok(head) => self.visit(namespace, root, head.data, &mut traversal).await,
+                    Ok(head) => self.visit(namespace, next, head.data, &mut traversal).await,
                     Err(error) => Err(error),
                 };
                 if matches!(failure, None | Some(BlobError::Lost(_))) {
@@ -93,30 +119,28 @@ impl ReplicatedBlobs {
         (traversal.objects, failure)
     }
 
-    pub(crate) async fn objects_of(
-        &self,
-        namespace: &Name,
-        root: Root,
-    ) -> Result<HashSet<ObjectId>, BlobError> {
-        let (objects, failure) = self.reachable(namespace, &[root]).await;
-        failure.map_or(Ok(objects), Err)
-    }
-
     async fn visit(
         &self,
         namespace: &Name,
-        root: Root,
+        next: PendingBlob,
         head: Bytes,
         traversal: &mut Traversal,
     ) -> Result<(), BlobError> {
-        traversal.objects.extend(parts(root.blob(), &head));
-        match root {
-            Root::Payload(_) => {}
-            Root::Directory(blob) => {
-                let manifest = Manifest::decode(&self.assemble(namespace, blob, head).await?)?;
-                traversal.objects.extend(manifest.objects());
+        traversal.objects.extend(parts(next.blob(), &head));
+        match next {
+            PendingBlob::Root(Root::Payload(_)) => {}
+            PendingBlob::Root(Root::Directory(blob)) => {
+                let version = self.outline(namespace, blob, head).await?;
+                traversal.objects.extend(version.objects);
+                for page in version.blob.pages() {
+                    traversal.add_page(*page);
+                }
             }
-            Root::Archive(blob) => {
+            PendingBlob::Page(page) => {
+                let entries = page.decode(&self.assemble(namespace, page.blob, head).await?)?;
+                traversal.objects.extend(chunks_of(&entries));
+            }
+            PendingBlob::Root(Root::Archive(blob)) => {
                 let (payloads, _) = decode_archive(&self.assemble(namespace, blob, head).await?)?;
                 for payload in payloads {
                     traversal.add(Root::Payload(payload));

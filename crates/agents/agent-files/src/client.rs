@@ -45,6 +45,11 @@ impl BlobClient {
     /// Reads a blob.
     pub fn get(&self, blob: BlobRef) -> Result<Bytes, BlobError> {
         let head = self.get_batch(&[blob.into()])?.remove(0).data;
+        self.assemble(blob, head)
+    }
+
+    /// Reads the rest of a blob, given its head.
+    pub(crate) fn assemble(&self, blob: BlobRef, head: Bytes) -> Result<Bytes, BlobError> {
         let mut objects = Vec::new();
         for batch in parts(blob, &head).chunks(FULL_BATCH) {
             objects.extend(self.get_batch(batch)?);

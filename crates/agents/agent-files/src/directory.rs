@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use prism_agent_blobs::{BlobRef, Manifest};
+use prism_agent_blobs::{BlobRef, WORKDIR_CHANGES};
 use prism_types::Digest;
 use prism_types::agent::LayerListing;
 
@@ -13,11 +13,11 @@ use crate::error::Result;
 use crate::helper::{FileOperation, FoundChanges};
 use crate::index::DirectoryIndex;
 use crate::restore::write_files;
-use crate::scan::DirectoryTree;
+use crate::scan::{DirectoryTree, below};
 use crate::selection::FileSelection;
 use crate::workdir::deferred::{NO_STEP, StepKey};
 use crate::workdir::overwritten;
-use crate::{BlobClient, Capture, RootLayout, unsaved};
+use crate::{BlobClient, Capture, RootLayout, paging, unsaved};
 
 /// The location and ownership of an agent's directory.
 #[derive(Clone, Debug)]
@@ -37,8 +37,7 @@ pub struct AgentDirectory {
     /// The last confirmed version and the number of its capture, or 0 for a restored one.
     committed: Option<(u64, DirectoryIndex)>,
     selection: FileSelection,
-    /// The contents at the last fingerprint, so that the next one reads only changed files.
-    observed: Option<DirectoryIndex>,
+    may_page: bool,
     /// Present from a restore until the first step, while the program may be replaying.
     replay_blobs: Option<BlobClient>,
     captures: u64,
@@ -48,6 +47,16 @@ pub struct AgentDirectory {
 
 fn step_key(effect_key: &str) -> StepKey {
     Digest::of(effect_key.as_bytes()).short()
+}
+
+/// The committed index if changes can be relative to it, and otherwise the empty one.
+fn base_or<'a>(
+    committed: &'a mut Option<(u64, DirectoryIndex)>,
+    has_base: bool,
+    empty: &'a mut DirectoryIndex,
+) -> &'a mut DirectoryIndex {
+    let base = committed.as_mut().filter(|_| has_base);
+    base.map_or(empty, |(_, index)| index)
 }
 
 impl AgentDirectory {
@@ -62,11 +71,11 @@ impl AgentDirectory {
             FileOperation::Remove.run(&options, &mut selection, &mut index, None)?;
         }
         FileOperation::RemoveStaged.run(&options, &mut selection, &mut index, None)?;
-        if let Some(version) = version {
-            index.manifest = Manifest::decode(&blobs.get(version)?)?;
-        }
+        let downloaded = version.map(|version| paging::download(version, blobs));
+        let (manifest, pages) = downloaded.transpose()?.unwrap_or_default();
+        index = DirectoryIndex::new(&manifest, pages);
         prism_fs::private_dir(&options.path)?;
-        write_files(&DirectoryTree::open(&options.path)?, &index.manifest, blobs)?;
+        write_files(&DirectoryTree::open(&options.path)?, &manifest, blobs)?;
         // An account without subordinate IDs cannot assign files to another user.
         let has_users = options.users.is_some() || rustix::process::geteuid().is_root();
         let owner = options.owner.filter(|_| has_users);
@@ -84,7 +93,7 @@ impl AgentDirectory {
     pub fn select(&mut self, ignore: Vec<String>, root: Option<RootLayout>) -> Result<Vec<String>> {
         self.selection = FileSelection::new(ignore, root);
         if let Some((_, index)) = &self.committed {
-            self.selection.workdir.set_saved(&index.manifest);
+            self.selection.workdir.set_saved(index);
         }
         let mut warnings = self.selection.invalid_patterns();
         warnings.extend(self.run(FileOperation::RestoreWorkdir)?.warnings);
@@ -158,7 +167,9 @@ impl AgentDirectory {
         let mut result = self.run(FileOperation::ScanWorkdir).map(drop);
         self.selection.workdir.outside_steps = false;
         self.selection.workdir.in_background = false;
-        self.selection.workdir.deferred.assign_to_step();
+        if self.selection.workdir.deferred.assign_to_step() {
+            self.selection.watcher.require_workdir_scan();
+        }
         if std::mem::take(&mut self.selection.workdir.setup_changed) {
             result = result.and(self.selection.store(&self.options.path));
         }
@@ -176,7 +187,8 @@ impl AgentDirectory {
         if let Some((_, index)) = &self.committed
             && !positions.is_empty()
         {
-            overwritten::download(&self.options.path, &index.manifest, &positions, &blobs)?;
+            overwritten::download(&self.options.path, &index.manifest(), &positions, &blobs)?;
+            self.selection.watcher.require_workdir_scan();
             self.run(FileOperation::KeepOverwritten)?;
         }
         Ok(())
@@ -203,16 +215,19 @@ impl AgentDirectory {
         Ok(unsaved::shorten(warnings))
     }
 
-    /// A digest of what a save would include now. The program can keep running, but a concurrent
+    /// A digest of what a save would change now. The program can keep running, but a concurrent
     /// change can result in `None`.
     pub fn fingerprint(&mut self) -> Option<Digest> {
-        let known = self.observed.take().or_else(|| self.base().cloned());
-        let index = self.observed.insert(known.unwrap_or_default());
         let sink = File::options().write(true).open("/dev/null").ok()?;
-        FileOperation::Capture
+        let (mut empty, has_base) = (DirectoryIndex::default(), self.base().is_some());
+        let index = base_or(&mut self.committed, has_base, &mut empty);
+        if !has_base {
+            self.selection.watcher.restart();
+        }
+        FileOperation::Observe
             .run(&self.options, &mut self.selection, index, Some(&sink))
             .ok()?;
-        Some(Digest::of(&index.manifest.encode()))
+        index.observed.digest(index)
     }
 
     fn run(&mut self, operation: FileOperation) -> Result<FoundChanges> {
@@ -228,7 +243,7 @@ impl AgentDirectory {
     pub fn adopt(options: DirectoryOptions) -> Self {
         Self {
             selection: FileSelection::load(&options.path),
-            observed: None,
+            may_page: false,
             replay_blobs: None,
             options,
             committed: None,
@@ -254,34 +269,63 @@ impl AgentDirectory {
                 .is_ok_and(|found| !found.has_changed)
     }
 
+    /// Whether the next check has much more to do than the previous one.
+    pub fn has_many_events(&self) -> bool {
+        self.selection.watcher.has_many_events()
+    }
+
+    /// Whether a capture would pay for its freeze by making later checks cheaper, even if nothing
+    /// has changed. Only a capture can watch the files that the program has opened.
+    pub fn is_worth_a_capture(&self) -> bool {
+        self.selection.watcher.is_worth_a_freeze()
+    }
+
+    /// The number of times that checks and captures have read an entry's metadata.
+    pub fn examined_entries(&self) -> u64 {
+        self.selection.watcher.examined()
+    }
+
+    /// Makes the next few checks scan, as if watching had failed.
+    #[doc(hidden)]
+    pub fn suspend_watching(&mut self) {
+        self.selection.watcher.suspend();
+    }
+
+    /// Lets later versions have paged manifests, which need data format 5.
+    pub fn allow_pages(&mut self) {
+        self.may_page = true;
+    }
+
     /// Copies the changes while the program is frozen or has exited. Returns `None` if the
     /// directory equals the committed version.
     pub fn capture(&mut self) -> Result<Option<Capture>> {
-        if self.base().is_some() {
-            self.keep_overwritten()?;
+        let has_base = self.base().is_some();
+        match has_base {
+            true => self.keep_overwritten()?,
+            false => self.selection.watcher.restart(),
         }
         let spool = tempfile::tempfile_in(self.options.path.with_file_name("."))?;
-        let mut index = self.base().cloned().unwrap_or_default();
+        let (base, mut empty) = (self.committed_number(), DirectoryIndex::default());
+        let index = base_or(&mut self.committed, has_base, &mut empty);
         self.captures += 1;
         self.selection.workdir.forget_sizes();
-        let found = FileOperation::Capture.run(
-            &self.options,
-            &mut self.selection,
-            &mut index,
-            Some(&spool),
-        )?;
-        if !found.has_changed
-            && let Some(base) = self.base()
-        {
-            *base = index;
+        let FoundChanges { update, chunks, .. } =
+            FileOperation::Capture.run(&self.options, &mut self.selection, index, Some(&spool))?;
+        let look = self.selection.watcher.look();
+        if has_base && update.saved_changes(index).next().is_none() {
+            update.apply(index);
+            self.selection.watcher.confirm(look);
             return Ok(None);
         }
         Ok(Some(Capture {
             number: self.captures,
             last_upload: self.last_upload.clone(),
-            index,
+            base: has_base.then_some(base),
+            look,
+            version: paging::encode(index, &update, self.may_page)?,
+            update,
             spool,
-            chunks: found.chunks,
+            chunks,
         }))
     }
 
@@ -297,11 +341,26 @@ impl AgentDirectory {
 
     /// Records that the leader committed the capture. Captures must commit in order.
     pub fn committed(&mut self, capture: Capture) {
-        if self.selection.workdir.set_saved(&capture.index.manifest)
+        let mut index = match (capture.base, self.committed.take()) {
+            (None, _) => DirectoryIndex::default(),
+            (Some(base), Some((number, index))) if base == number => index,
+            // The capture's base is gone, so the next save assumes nothing.
+            _ => return self.selection.watcher.restart(),
+        };
+        let may_have_new_paths = capture.base.is_none()
+            || capture.update.0.iter().any(|(path, file)| {
+                below(WORKDIR_CHANGES, path).is_some()
+                    && file.is_some() != index.get(path).is_some()
+            });
+        capture.update.apply(&mut index);
+        index.pages = capture.version.pages;
+        self.selection.watcher.confirm(capture.look);
+        if may_have_new_paths
+            && self.selection.workdir.set_saved(&index)
             && let Err(error) = self.selection.store(&self.options.path)
         {
             tracing::debug!(%error, "cannot record the saved paths for the next daemon");
         }
-        self.committed = Some((capture.number, capture.index));
+        self.committed = Some((capture.number, index));
     }
 }

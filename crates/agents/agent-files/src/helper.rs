@@ -23,6 +23,7 @@ use crate::index::DirectoryIndex;
 use crate::restore::apply_metadata;
 use crate::scan::DirectoryTree;
 use crate::selection::FileSelection;
+use crate::update::IndexUpdate;
 use crate::{unsaved, workdir};
 
 const COMMAND: &str = "access-agent-directory";
@@ -39,8 +40,10 @@ pub(crate) enum FileOperation {
     ScanWorkdir,
     FindUnsaved,
     Compare,
-    /// Replaces the index with that of the directory's present contents.
+    /// Copies the changes of a frozen program, and watches its files.
     Capture,
+    /// Records the changes of a running program in the index, as its observed ones.
+    Observe,
     FindOverwritten,
     KeepOverwritten,
     ApplyDeferred(Option<workdir::deferred::StepKey>),
@@ -51,6 +54,7 @@ pub(crate) enum FileOperation {
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct FoundChanges {
     pub(crate) has_changed: bool,
+    pub(crate) update: IndexUpdate,
     pub(crate) chunks: Vec<SpooledObject>,
     pub(crate) warnings: Vec<String>,
     pub(crate) changed_paths: Vec<String>,
@@ -59,7 +63,7 @@ pub(crate) struct FoundChanges {
 
 #[derive(Serialize, Deserialize)]
 enum HelperReply {
-    Done(DirectoryIndex, Box<FileSelection>, FoundChanges),
+    Done(Box<(DirectoryIndex, FileSelection, FoundChanges)>),
     Limit(String),
     Failed(String),
 }
@@ -74,10 +78,17 @@ impl FileOperation {
     ) -> Result<FoundChanges> {
         // IDs mean something else outside the sandboxes' user namespace.
         let maps_owner = matches!(self, Self::ApplyMetadata(Some(_))) && options.users.is_some();
-        let result = match maps_owner {
+        let mut result = match maps_owner {
             true => Err(io::Error::from(ErrorKind::PermissionDenied).into()),
             false => self.run_here(&options.path, selection, index, spool),
         };
+        if matches!(
+            (self, &result),
+            (Self::Capture, Err(CheckpointError::Io(_)))
+        ) && selection.watcher.suspend()
+        {
+            result = self.run_here(&options.path, selection, index, spool);
+        }
         match result {
             Err(CheckpointError::Io(error))
                 if error.kind() == ErrorKind::PermissionDenied
@@ -108,23 +119,35 @@ impl FileOperation {
             }
             Self::RestoreWorkdir => {
                 let (root, deferred) = (selection.root.as_ref(), &mut selection.workdir.deferred);
-                found.warnings = workdir::restore(path, root, &index.manifest, deferred)?
+                found.warnings = workdir::restore(path, root, &index.manifest(), deferred)?
             }
             Self::ApplyDeferred(step) => workdir::replay::apply(path, selection, step)?,
             Self::RemoveStaged => workdir::remove(&workdir::staging::location(path))?,
             Self::FindChanged => found.changed_paths = unsaved::changed(path, selection, index)?,
-            Self::ScanWorkdir => drop(selection.scan_workdir()?),
+            Self::ScanWorkdir => selection.scan_workdir(index)?,
             Self::FindOverwritten => {
-                found.overwritten = workdir::overwritten::find(selection, &index.manifest)?
+                found.overwritten = workdir::overwritten::find(selection, &index.manifest())?
             }
-            Self::KeepOverwritten => workdir::overwritten::keep(path, selection, &index.manifest)?,
-            Self::FindUnsaved => found.warnings = unsaved::find(path, selection)?,
-            Self::Compare => found.has_changed = index.differs(&selection.list(path)?)?,
+            Self::KeepOverwritten => {
+                workdir::overwritten::keep(path, selection, &index.manifest())?
+            }
+            Self::FindUnsaved => found.warnings = unsaved::find(path, selection, index)?,
+            Self::Compare => {
+                let (files, watcher) = (selection.list(path, index)?, &mut selection.watcher);
+                found.has_changed = index.differs(&files)? || {
+                    watcher.confirm(watcher.look());
+                    watcher.has_raced()
+                };
+            }
             Self::Capture => {
+                let (files, watcher) = (selection.list(path, index)?, &mut selection.watcher);
                 let spool = spool.ok_or_else(invalid)?;
-                let (new, chunks) = copy_changes(&selection.list(path)?, index, spool)?;
-                found.has_changed = new.manifest != index.manifest;
-                (*index, found.chunks) = (new, chunks);
+                (found.update, found.chunks) = copy_changes(&files, index, Some(watcher), spool)?;
+                watcher.watch_unread_files(&files);
+            }
+            Self::Observe => {
+                let (files, sink) = (selection.list(path, index)?, spool.ok_or_else(invalid)?);
+                index.observed = copy_changes(&files, index, None, sink)?.0;
             }
         }
         Ok(found)
@@ -153,8 +176,12 @@ impl FileOperation {
         drop(socket);
         let status = child.wait()?;
         match reply.map_err(|_| io::Error::other(format!("{COMMAND} ended with {status}")))? {
-            HelperReply::Done(new, selected, found) => {
-                (*index, *selection) = (new, *selected);
+            HelperReply::Done(done) => {
+                // The watches know nothing of what the child has found.
+                let (mut watcher, found) = (std::mem::take(&mut selection.watcher), done.2);
+                watcher.suspend();
+                (*index, *selection) = (done.0, done.1);
+                selection.watcher = watcher;
                 Ok(found)
             }
             HelperReply::Limit(message) => Err(CheckpointError::Limit(message)),
@@ -184,7 +211,7 @@ fn serve(path: &Path, users: Option<&Path>) -> io::Result<()> {
     let result = enter_namespace(users)
         .map(|()| operation.run_here(path, &mut selection, &mut index, Some(&spool)));
     let reply = match result {
-        Ok(Ok(found)) => HelperReply::Done(index, Box::new(selection), found),
+        Ok(Ok(found)) => HelperReply::Done(Box::new((index, selection, found))),
         Ok(Err(CheckpointError::Limit(message))) => HelperReply::Limit(message),
         Ok(Err(CheckpointError::Io(error))) => HelperReply::Failed(error.to_string()),
         Ok(Err(error)) => HelperReply::Failed(error.to_string()),

@@ -9,11 +9,15 @@ mod directory;
 mod error;
 mod helper;
 mod index;
+mod listing;
+mod paging;
 mod restore;
 mod scan;
 mod selection;
 mod store;
 mod unsaved;
+mod update;
+mod watch;
 mod workdir;
 
 pub use capture::Capture;

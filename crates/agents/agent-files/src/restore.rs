@@ -13,7 +13,7 @@ use rustix::fs::{self, AtFlags, Gid, Mode, OFlags, Timespec, Timestamps, Uid};
 use crate::BlobClient;
 use crate::error::Result;
 use crate::index::{DirectoryIndex, IndexedFile, SettleClock};
-use crate::scan::DirectoryTree;
+use crate::scan::{DirectoryTree, ListedFile};
 
 /// Creates the entries and downloads their content.
 pub(crate) fn write_files(
@@ -84,7 +84,7 @@ pub(crate) fn apply_metadata(
     // As for a managed volume, any user of the sandbox may write. The private parent guards it.
     fs::fchmod(root, Mode::from_raw_mode(0o777))?;
     set_owner(b".")?;
-    for entry in index.manifest.entries.iter().rev() {
+    for IndexedFile { entry, .. } in index.files().values().rev() {
         let path = &entry.path[..];
         let time = Timespec {
             tv_sec: entry.modified.0,
@@ -106,15 +106,22 @@ pub(crate) fn apply_metadata(
         }
     }
     let listing = tree.list(|_| false)?;
-    let expected = index.manifest.entries.iter().map(|entry| &entry.path);
-    if expected.ne(listing.iter().map(|file| &file.path)) {
+    if index
+        .files()
+        .keys()
+        .ne(listing.iter().map(|file| &file.path))
+    {
         return Err(io::Error::other("the restored files differ from the saved list").into());
     }
     // Nothing has mapped these files, so they settle without writeback.
     let clock = SettleClock::read(tree)?;
-    index.files = Vec::from_iter(listing.iter().map(|file| IndexedFile {
-        stamp: file.stamp,
-        is_settled: clock.has_passed(&file.stamp),
-    }));
+    for ListedFile { path, stamp, .. } in listing {
+        let file = index.get(&path).map(|file| IndexedFile {
+            entry: file.entry.clone(),
+            stamp,
+            is_settled: clock.has_passed(&stamp),
+        });
+        index.set(path, file);
+    }
     Ok(())
 }

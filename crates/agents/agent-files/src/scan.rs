@@ -3,6 +3,7 @@
 use std::ffi::OsStr;
 use std::fs::File;
 use std::io;
+use std::ops::Bound;
 use std::os::fd::OwnedFd;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::FileExt;
@@ -22,10 +23,13 @@ pub(crate) const MAX_NAME_BYTES: usize = 8 << 20;
 
 static ZEROS: [u8; OBJECT_BYTES] = [0; OBJECT_BYTES];
 
+/// A device and an inode number.
+pub(crate) type Inode = (u64, u64);
+
 /// The metadata that changes with a file. Programs cannot set `changed`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct FileStamp {
-    pub(crate) inode: (u64, u64),
+    pub(crate) inode: Inode,
     pub(crate) mode: u32,
     pub(crate) size: u64,
     pub(crate) modified: (i64, u32),
@@ -45,6 +49,23 @@ impl FileStamp {
 
     pub(crate) fn file_type(&self) -> FileType {
         FileType::from_raw_mode(self.mode)
+    }
+
+    pub(crate) fn is_regular(&self) -> bool {
+        self.file_type() == FileType::RegularFile
+    }
+
+    pub(crate) fn is_directory(&self) -> bool {
+        self.file_type() == FileType::Directory
+    }
+
+    /// Whether this is a socket, FIFO or device, which holds no data.
+    pub(crate) fn is_special(&self) -> bool {
+        !self.is_regular() && !self.is_directory() && self.file_type() != FileType::Symlink
+    }
+
+    pub(crate) fn is_same_file(&self, other: &Self) -> bool {
+        self.inode == other.inode && self.file_type() == other.file_type()
     }
 }
 
@@ -70,15 +91,11 @@ impl ListedFile {
     }
 
     pub(crate) fn is_directory(&self) -> bool {
-        self.stamp.file_type() == FileType::Directory
+        self.stamp.is_directory()
     }
 
-    /// Whether this is a socket, FIFO or device, which holds no data.
     pub(crate) fn is_special(&self) -> bool {
-        !matches!(
-            self.stamp.file_type(),
-            FileType::RegularFile | FileType::Directory | FileType::Symlink
-        )
+        self.stamp.is_special()
     }
 
     pub(crate) fn name_bytes(&self) -> usize {
@@ -98,6 +115,15 @@ pub(crate) fn ancestors(path: &[u8]) -> impl Iterator<Item = &[u8]> {
 /// The rest of a path that lies inside `directory`.
 pub(crate) fn below<'a>(directory: &[u8], path: &'a [u8]) -> Option<&'a [u8]> {
     path.strip_prefix(directory)?.strip_prefix(b"/")
+}
+
+/// The range of the paths inside a directory, at any depth.
+pub(crate) fn inside(directory: &[u8]) -> (Bound<Vec<u8>>, Bound<Vec<u8>>) {
+    let followed_by = |byte: u8| Bound::Excluded([directory, &[byte]].concat());
+    match directory {
+        [] => (Bound::Excluded(Vec::new()), Bound::Unbounded),
+        _ => (followed_by(b'/'), followed_by(b'/' + 1)),
+    }
 }
 
 /// How a walk continues after an entry.
@@ -198,7 +224,7 @@ impl DirectoryTree {
     }
 }
 
-fn check_limits(count: usize, path: &[u8], name_bytes: usize) -> Result<()> {
+pub(crate) fn check_limits(count: usize, path: &[u8], name_bytes: usize) -> Result<()> {
     let excess = if count > MAX_ENTRIES {
         format!("more than {MAX_ENTRIES} files")
     } else if path.len() > MAX_PATH_BYTES {

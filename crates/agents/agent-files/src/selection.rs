@@ -2,7 +2,7 @@
 //! that steps made to the working directory.
 
 use std::ffi::OsStr;
-use std::fs::{self, File};
+use std::fs;
 use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
@@ -14,9 +14,8 @@ use prism_fs::{AtomicWrite, Durability};
 use serde::{Deserialize, Serialize};
 
 use crate::error::Result;
-use crate::index::SettleClock;
-use crate::scan::{DirectoryTree, ListedFile, below};
-use crate::workdir::{self, ChangedFile, RootLayout, WorkdirState, staging};
+use crate::watch::ChangeWatcher;
+use crate::workdir::{RootLayout, WorkdirState};
 
 /// Beside the directory, for the daemon that adopts the run.
 const STATE_FILE: &str = "selection";
@@ -73,37 +72,14 @@ pub(crate) struct FileSelection {
     /// The running sandbox's root, for applying deferred changes.
     pub(crate) mounted_root: PathBuf,
     pub(crate) workdir: WorkdirState,
+    #[serde(skip)]
+    pub(crate) watcher: ChangeWatcher,
 }
 
-/// The files that a version would include, sorted by their paths in that version.
-pub(crate) struct SelectedFiles {
-    pub(crate) directory: DirectoryTree,
-    workdir: Option<DirectoryTree>,
-    staged: Option<DirectoryTree>,
-    pub(crate) clock: SettleClock,
-    pub(crate) listing: Vec<ListedFile>,
-}
-
-impl SelectedFiles {
-    pub(crate) fn open(&self, file: &ListedFile) -> io::Result<File> {
-        if let Some((tree, path)) = self.staged.as_ref().zip(below(WORKDIR_CHANGES, &file.path))
-            && tree.find(path, rustix::fs::OFlags::PATH)?.is_some()
-        {
-            return tree.open_file(path, &file.stamp);
-        }
-        let changed = self
-            .workdir
-            .as_ref()
-            .zip(below(WORKDIR_CHANGES, &file.path));
-        let (tree, path) = changed.unwrap_or((&self.directory, &file.path[..]));
-        tree.open_file(path, &file.stamp)
-    }
-
-    pub(crate) fn contains(&self, path: &[u8]) -> bool {
-        self.listing
-            .binary_search_by(|file| file.path[..].cmp(path))
-            .is_ok()
-    }
+/// Whether a path of a version records the working directory.
+pub(crate) fn is_workdir_record(path: &[u8]) -> bool {
+    let top = path.split(|byte| *byte == b'/').next();
+    matches!(top, Some(WORKDIR_CHANGES | WORKDIR_ORIGINALS))
 }
 
 impl FileSelection {
@@ -115,8 +91,7 @@ impl FileSelection {
         Self {
             ignore,
             root,
-            mounted_root: PathBuf::new(),
-            workdir: WorkdirState::default(),
+            ..Self::default()
         }
     }
 
@@ -146,48 +121,7 @@ impl FileSelection {
     }
 
     /// A run that cannot apply changes to its working directory keeps them as ordinary files.
-    pub(crate) fn is_reserved(&self, path: &[u8]) -> bool {
-        (path == WORKDIR_CHANGES || path == WORKDIR_ORIGINALS)
-            && self
-                .root
-                .as_ref()
-                .and_then(RootLayout::saved_workdir)
-                .is_some()
-    }
-
-    pub(crate) fn scan_workdir(&mut self) -> Result<Option<(DirectoryTree, Vec<ChangedFile>)>> {
-        let Some(root) = &self.root else {
-            return Ok(None);
-        };
-        let Some(tree) = root.open_workdir()? else {
-            return Ok(None);
-        };
-        let changes = self.workdir.scan(root, &tree, &self.ignore)?;
-        Ok(Some((tree, changes)))
-    }
-
-    pub(crate) fn list(&mut self, path: &Path) -> Result<SelectedFiles> {
-        let directory = DirectoryTree::open(path)?;
-        let clock = SettleClock::read(&directory)?;
-        let mut listing = directory.list(|file| {
-            self.is_reserved(&file.path)
-                || self.ignore.ignores(&file.path, file.is_directory()) == Some(true)
-        })?;
-        let (workdir, changes) = self.scan_workdir()?.unzip();
-        let (mut changes, mut staged) = (changes.unwrap_or_default(), None);
-        if self.workdir.deferred.pending.is_some() {
-            let tree = DirectoryTree::open(&staging::location(path))?;
-            changes = staging::merge(&tree, &self.workdir.deferred, changes)?;
-            staged = Some(tree);
-        }
-        let left_out = workdir::add_changes(&mut listing, changes)?;
-        self.workdir.set_oversized(left_out);
-        Ok(SelectedFiles {
-            directory,
-            workdir,
-            staged,
-            clock,
-            listing,
-        })
+    pub(crate) fn has_workdir(&self) -> bool {
+        self.root.as_ref().is_some_and(RootLayout::saves_workdir)
     }
 }

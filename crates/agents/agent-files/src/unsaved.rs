@@ -1,22 +1,22 @@
 //! Finds the files that a program has written and that no save includes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::sync::LazyLock;
 
 use ignore::gitignore::Gitignore;
-use prism_agent_blobs::{MAX_PATH_BYTES, WORKDIR_CHANGES};
+use prism_agent_blobs::{MAX_PATH_BYTES, WORKDIR_CHANGES, WORKDIR_ORIGINALS};
 use prism_safe_files::walk::join;
 use prism_types::agent::{LayerEntry, LayerListing};
-use rustix::fs::FileType;
+use rustix::fs::{FileType, OFlags};
 
 use crate::RootLayout;
 use crate::error::Result;
 use crate::index::DirectoryIndex;
 use crate::scan::{DirectoryTree, FileStamp, ListedFile, WalkControl, below};
-use crate::selection::{FileSelection, SelectedFiles, compile};
+use crate::selection::{FileSelection, compile, is_workdir_record};
 use crate::workdir::overwritten::SUFFIX;
 
 pub(crate) const WARNINGS_MAX: usize = 10;
@@ -36,6 +36,9 @@ static DISPOSABLE: LazyLock<Gitignore> = LazyLock::new(|| {
         .npm/ .nv/ **/.cargo/registry/ **/go/pkg/ .*_history .wget-hsts *.pyc *.tmp *.swp *.pid";
     compile(&Vec::from_iter(patterns.split_whitespace()))
 });
+
+/// Tells whether a version would include a path.
+type SavedPaths<'a> = &'a dyn Fn(&[u8]) -> bool;
 
 /// Shows a path that is relative to the sandbox's root.
 pub(crate) fn display(path: &[u8]) -> String {
@@ -70,16 +73,42 @@ impl WarningList {
     }
 }
 
-pub(crate) fn find(directory: &Path, selection: &mut FileSelection) -> Result<Vec<String>> {
-    let (saved, mut found) = (selection.list(directory)?, WarningList::default());
-    saved.directory.walk(|file| {
+pub(crate) fn find(
+    directory: &Path,
+    selection: &mut FileSelection,
+    index: &DirectoryIndex,
+) -> Result<Vec<String>> {
+    let (files, mut found) = (selection.list(directory, index)?, WarningList::default());
+    find_in_directory(&files.directory, selection, &mut found)?;
+    let is_saved = |path: &[u8]| files.contains(index, path);
+    if let Some(root) = selection.root.as_ref().filter(|root| root.upper.exists()) {
+        find_in_root(root, selection, &is_saved, &mut found)?;
+    }
+    let mut warnings = found.into_vec();
+    let listed = files.listing.iter().map(|file| &file.path);
+    let paths = index.paths_inside(WORKDIR_CHANGES).chain(listed);
+    let copies = paths.filter(|path| path.ends_with(SUFFIX.as_bytes()) && is_saved(path));
+    warnings.extend(BTreeSet::from_iter(copies).into_iter().filter_map(|path| {
+        let path = below(WORKDIR_CHANGES, path)?.strip_suffix(SUFFIX.as_bytes())?;
+        let name = String::from_utf8_lossy(path);
+        Some(format!("code outside a step overwrote {name}; write it in a step. The saved version is {name}{SUFFIX}"))
+    }));
+    Ok(warnings)
+}
+
+fn find_in_directory(
+    directory: &DirectoryTree,
+    selection: &FileSelection,
+    found: &mut WarningList,
+) -> Result<()> {
+    let mut visit = |file: ListedFile| {
         let path = join(b"agent", &file.path);
         if !found.has_room(&path)
             || selection.ignore.ignores(&file.path, file.is_directory()) == Some(true)
         {
             return Ok(WalkControl::SkipContents);
         }
-        if selection.is_reserved(&file.path) {
+        if selection.has_workdir() && is_workdir_record(&file.path) {
             found.add(&path, "the name is reserved; rename it");
             return Ok(WalkControl::SkipContents);
         }
@@ -87,17 +116,22 @@ pub(crate) fn find(directory: &Path, selection: &mut FileSelection) -> Result<Ve
             found.add(&path, SPECIAL);
         }
         Ok(WalkControl::Continue)
-    })?;
-    if let Some(root) = selection.root.as_ref().filter(|root| root.upper.exists()) {
-        find_in_root(root, selection, &saved, &mut found)?;
+    };
+    let Some(mut candidates) = selection.watcher.directory.special_files() else {
+        return directory.walk(visit);
+    };
+    for name in [WORKDIR_CHANGES, WORKDIR_ORIGINALS] {
+        if let Some(file) = directory.find(name, OFlags::PATH | OFlags::NOFOLLOW)? {
+            candidates.push(ListedFile {
+                path: name.to_vec(),
+                stamp: FileStamp::new(&rustix::fs::fstat(file)?),
+                link_target: None,
+            });
+        }
     }
-    let mut warnings = found.into_vec();
-    warnings.extend(saved.listing.iter().filter_map(|file| {
-        let path = below(WORKDIR_CHANGES, &file.path)?.strip_suffix(SUFFIX.as_bytes())?;
-        let name = String::from_utf8_lossy(path);
-        Some(format!("code outside a step overwrote {name}; write it in a step. The saved version is {name}{SUFFIX}"))
-    }));
-    Ok(warnings)
+    candidates
+        .into_iter()
+        .try_for_each(|file| visit(file).map(drop))
 }
 
 pub(crate) fn shorten(mut warnings: Vec<String>) -> Vec<String> {
@@ -114,12 +148,13 @@ pub(crate) fn changed(
     selection: &mut FileSelection,
     index: &DirectoryIndex,
 ) -> Result<Vec<String>> {
-    let listing = selection.list(directory)?.listing;
+    let listing = selection.list(directory, index)?.listing;
     let workdir = selection.root.as_ref().and_then(RootLayout::saved_workdir);
     let written = listing.iter().filter(|file| {
-        let at = index.manifest.position(&file.path);
-        file.stamp.file_type() == FileType::RegularFile
-            && at.is_none_or(|at| index.files[at].stamp != file.stamp)
+        file.stamp.is_regular()
+            && index
+                .get(&file.path)
+                .is_none_or(|it| it.stamp != file.stamp)
     });
     let names = written.map(
         |file| match workdir.zip(below(WORKDIR_CHANGES, &file.path)) {
@@ -180,7 +215,7 @@ fn listed_file(mut entry: LayerEntry) -> ListedFile {
 fn find_in_root(
     root: &RootLayout,
     selection: &FileSelection,
-    saved: &SelectedFiles,
+    saved: SavedPaths<'_>,
     found: &mut WarningList,
 ) -> Result<()> {
     let mut visited = 0;
@@ -198,7 +233,7 @@ fn find_in_root(
 fn check(
     root: &RootLayout,
     selection: &FileSelection,
-    saved: Option<&SelectedFiles>,
+    saved: Option<SavedPaths<'_>>,
     file: &ListedFile,
     found: &mut WarningList,
 ) -> Result<WalkControl> {
@@ -222,7 +257,7 @@ fn check(
     }
     let is_saved = saved
         .zip(in_workdir)
-        .is_some_and(|(saved, path)| saved.contains(&join(WORKDIR_CHANGES, path)));
+        .is_some_and(|(saved, path)| saved(&join(WORKDIR_CHANGES, path)));
     if !is_directory
         && !is_saved
         && root

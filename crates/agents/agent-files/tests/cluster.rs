@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex};
 
 use futures::future::{BoxFuture, ready};
 use prism_agent_blobs::{
-    BlobAnswer, BlobCall, BlobCluster, BlobError, LiveRoots, ObjectId, ReplicatedBlobs, Root,
-    ServerSet,
+    BlobAnswer, BlobCall, BlobCluster, BlobError, BlobRequest, LiveRoots, ObjectId,
+    ReplicatedBlobs, Root, ServerSet,
 };
 use prism_agent_files::{BlobClient, ObjectStore};
 use prism_types::{Id, Name, NodeId};
@@ -15,6 +15,8 @@ pub struct TestCluster {
     dir: tempfile::TempDir,
     connected: Mutex<Vec<NodeId>>,
     pub required: Mutex<usize>,
+    /// The objects that the leader has read or touched.
+    pub objects_used: Mutex<usize>,
     /// `None` for a deposed leader.
     pub roots: Mutex<Option<Vec<Root>>>,
 }
@@ -33,6 +35,7 @@ impl TestCluster {
             dir: tempfile::tempdir().unwrap(),
             connected: Mutex::default(),
             required: Mutex::new(2),
+            objects_used: Mutex::default(),
             roots: Mutex::new(Some(Vec::new())),
         });
         cluster.connect(connected);
@@ -88,6 +91,9 @@ impl BlobCluster for TestCluster {
         server: NodeId,
         call: BlobCall,
     ) -> BoxFuture<'static, Result<BlobAnswer, BlobError>> {
+        if let BlobCall::Request(_, BlobRequest::Get(ids) | BlobRequest::Touch(ids)) = &call {
+            *self.objects_used.lock().unwrap() += ids.len();
+        }
         let encoded = prism_types::named::append(&call, Vec::new()).unwrap();
         let store = ObjectStore(self.dir.path().join(server.to_string()));
         Box::pin(ready(

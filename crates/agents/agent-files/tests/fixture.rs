@@ -53,6 +53,35 @@ impl SavedDirectory {
         std::fs::write(self.path.join(name), data).unwrap();
     }
 
+    /// Writes `count` files, in directories of `width`.
+    pub fn fill(&self, count: usize, width: usize) {
+        for n in 0..count {
+            std::fs::create_dir_all(self.path.join(format!("d{}", n / width))).unwrap();
+            self.write(&format!("d{}/{n}", n / width), n.to_string());
+        }
+    }
+
+    /// Ends a step as the host does. Returns the new version, if there is one.
+    pub fn end_step(&mut self) -> Option<BlobRef> {
+        if !self.directory.has_changed() {
+            if self.directory.is_worth_a_capture() {
+                assert!(self.directory.capture().unwrap().is_none());
+            }
+            return None;
+        }
+        let capture = self.directory.capture().unwrap()?;
+        let version = capture.upload(&self.blobs).unwrap();
+        self.directory.committed(capture);
+        Some(version)
+    }
+
+    /// The number of entries that the end of a step examines.
+    pub fn step_cost(&mut self) -> u64 {
+        let before = self.directory.examined_entries();
+        self.end_step();
+        self.directory.examined_entries() - before
+    }
+
     pub fn save(&mut self) -> BlobRef {
         let capture = self
             .directory
@@ -79,15 +108,25 @@ impl SavedDirectory {
     }
 }
 
+/// `map_file` maps a file's first byte and closes the descriptor, which Python's `mmap` would keep.
+const INTERPRETER: &str = "
+import ctypes, mmap, os, sqlite3, sys
+def map_file(path):
+    libc, descriptor = ctypes.CDLL(None), os.open(path, os.O_RDWR)
+    libc.mmap.restype = ctypes.POINTER(ctypes.c_char)
+    page = libc.mmap(None, 1, mmap.PROT_WRITE, mmap.MAP_SHARED, descriptor, 0)
+    os.close(descriptor)
+    return page
+for line in sys.stdin: exec(line); print(flush=True)
+";
+
 /// Keeps its files open and mapped between statements.
 pub struct Python(Child);
 
 impl Python {
     pub fn start(dir: &Path) -> Self {
-        let script =
-            "import mmap, os, sqlite3, sys\nfor line in sys.stdin: exec(line); print(flush=True)";
         let mut command = Command::new("python3");
-        command.args(["-c", script]).current_dir(dir);
+        command.args(["-c", INTERPRETER]).current_dir(dir);
         Self(
             command
                 .stdin(Stdio::piped())

@@ -137,6 +137,9 @@ impl HostedRun {
         // A step's writes must not be committed before its outcome.
         self.wait_until(|activity| !activity.has_pending_commit())
             .await;
+        if self.turns_supported.load(Ordering::Relaxed) {
+            directory.allow_pages();
+        }
         let sandbox = self.config.sandbox.clone();
         blocking(move || {
             let mut tries = 1;
@@ -197,7 +200,7 @@ impl HostedRun {
         self: &Arc<Self>,
         mut directory: DirectoryGuard,
     ) -> (DirectoryGuard, bool) {
-        let run = self.clone();
+        let (run, is_quick) = (self.clone(), self.has_quick_check(&directory));
         let check = move || {
             let started = Instant::now();
             let changed = directory.has_changed();
@@ -207,10 +210,35 @@ impl HostedRun {
             }
             (directory, changed)
         };
-        match self.check_speed.is_quick() {
+        let (directory, changed) = match is_quick {
             true => check(),
             false => blocking(check).await,
+        };
+        match !changed && directory.is_worth_a_capture() {
+            true => (self.watch_opened_files(directory).await, false),
+            false => (directory, changed),
         }
+    }
+
+    /// Whether a look at the files may run on an async thread.
+    pub fn has_quick_check(&self, directory: &AgentDirectory) -> bool {
+        self.check_speed.is_quick() && !directory.has_many_events()
+    }
+
+    /// Makes later checks cheaper. A change that this capture finds is left to the next check.
+    async fn watch_opened_files(&self, mut directory: DirectoryGuard) -> DirectoryGuard {
+        let sandbox = self.config.sandbox.clone();
+        blocking(move || {
+            let thawed = sandbox.freeze().and_then(|()| {
+                drop(directory.capture());
+                sandbox.thaw()
+            });
+            if let Err(error) = thawed {
+                tracing::debug!(%error, "cannot watch the files that an agent has opened");
+            }
+            directory
+        })
+        .await
     }
 }
 

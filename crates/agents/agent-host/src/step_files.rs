@@ -134,11 +134,12 @@ impl HostedRun {
 
     async fn enter_step(&self, name: &str) -> DirectoryGuard {
         let mut directory = self.lock_for_step(name).await;
+        let is_quick = self.has_quick_check(&directory);
         let enter = move || {
             directory.enter_step();
             directory
         };
-        match self.check_speed.is_quick() {
+        match is_quick {
             true => enter(),
             false => blocking(enter).await,
         }

@@ -1,13 +1,13 @@
 //! Records the size of agents' directories and their hosts' reports about files.
 
-use prism_agents::{AgentCommand, BlobRef, Caller, FileReport, ProgramCall};
+use prism_agents::{AgentCommand, Caller, FileReport, ProgramCall};
 use prism_protocol::HostReply;
 use prism_state::State;
-use prism_types::Name;
+use prism_types::{Name, Rejection};
 
 use crate::replays::has_replay_format;
 use crate::service::invalid;
-use crate::{AgentService, Result};
+use crate::{AgentService, CallContext, Result};
 
 /// Sizes are rounded up, so that most saves need no second commit.
 const SIZE_UNIT: u64 = 64 << 10;
@@ -28,15 +28,37 @@ impl AgentService {
         Ok(HostReply::Done)
     }
 
+    /// Gives a host that predates data format 5 a version that it can read.
+    pub(crate) async fn readable_status(
+        &self,
+        context: &CallContext,
+        mut reply: HostReply,
+    ) -> Result<HostReply> {
+        if let HostReply::Status(status) = &mut reply
+            && let Some(version) = status.directory
+            && context.has_older_host
+            && status.supports_turns
+        {
+            let blobs = self.control.blobs();
+            let readable = blobs.without_pages(&context.namespace, version).await;
+            match readable.map_err(Rejection::from) {
+                Ok(readable) => status.directory = Some(readable),
+                Err(error) if error.retryable => return Err(error),
+                // The host's restore fails too, and reports the loss.
+                Err(_) => {}
+            }
+        }
+        Ok(reply)
+    }
+
     /// Precedes the version's commit, which may end the run.
     pub(crate) async fn charge_directory(
         &self,
         caller: Caller,
         namespace: &Name,
-        version: BlobRef,
+        stored_bytes: u64,
     ) -> Result<()> {
-        let manifest = self.control.blobs().manifest(namespace, version).await?;
-        let bytes = manifest.stored_bytes().next_multiple_of(SIZE_UNIT);
+        let bytes = stored_bytes.next_multiple_of(SIZE_UNIT);
         let report = |state: &State| {
             let before = state.agents().agent(caller.agent)?.directory_bytes();
             let others = state

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use prism_agent_blobs::{MAX_ENTRIES, MAX_PATH_BYTES, Manifest, ObjectId, WORKDIR_CHANGES};
+use prism_agent_blobs::{MAX_ENTRIES, MAX_PATH_BYTES, ObjectId, WORKDIR_CHANGES};
 use prism_safe_files::walk::join;
 use rustix::fs::{FileType, OFlags};
 use serde::{Deserialize, Serialize};
@@ -13,6 +13,7 @@ use super::DELETED;
 use super::deferred::DeferredChanges;
 use super::layers::{RootLayout, is_opaque, is_whiteout};
 use crate::error::Result;
+use crate::index::DirectoryIndex;
 use crate::scan::{DirectoryTree, FileStamp, ListedFile, WalkControl, ancestors, below, parent};
 use crate::selection::IgnoreList;
 
@@ -40,7 +41,7 @@ pub(crate) struct ChangedFile {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-enum FileOrigin {
+pub(super) enum FileOrigin {
     /// Changed by a step. Has the digest of the original.
     Step(Option<ObjectId>),
     /// Created by setup code, or inside such a directory. Has the stamp at the last scan.
@@ -58,7 +59,7 @@ pub(crate) struct WorkdirState {
     pub(crate) deferred: DeferredChanges,
     /// Whether a scan has found new changes of setup code.
     pub(crate) setup_changed: bool,
-    origins: BTreeMap<Vec<u8>, FileOrigin>,
+    pub(super) origins: BTreeMap<Vec<u8>, FileOrigin>,
     oversized: OversizedDirectories,
     /// The paths in the committed version.
     saved: BTreeSet<Vec<u8>>,
@@ -184,13 +185,20 @@ impl WorkdirState {
     }
 
     /// Records the committed version. Returns whether its paths differ from the previous one's.
-    pub(crate) fn set_saved(&mut self, manifest: &Manifest) -> bool {
-        let paths = manifest
-            .entries
-            .iter()
-            .filter_map(|entry| below(WORKDIR_CHANGES, &entry.path));
+    pub(crate) fn set_saved(&mut self, index: &DirectoryIndex) -> bool {
+        let paths = index.paths_inside(WORKDIR_CHANGES);
+        let paths = paths.filter_map(|path| below(WORKDIR_CHANGES, path));
         let previous = std::mem::replace(&mut self.saved, paths.map(<[u8]>::to_vec).collect());
         previous != self.saved
+    }
+
+    /// Staged files are in another tree, and only a scan knows which directories to skip.
+    pub(crate) fn can_be_watched(&self) -> bool {
+        self.deferred.pending.is_none() && self.oversized.is_empty()
+    }
+
+    pub(crate) fn scanned_entries(&self) -> usize {
+        self.origins.len()
     }
 
     pub(super) fn attribute_to_step(&mut self, path: Vec<u8>) {
@@ -326,6 +334,11 @@ impl WorkdirState {
         hidden.retain(|path| WORKDIR_CHANGES.len() + path.len() < MAX_PATH_BYTES);
         Ok(hidden)
     }
+}
+
+/// Whether no change of this entry of the upper layer affects a scan.
+pub(crate) fn is_unwatched(file: &ListedFile, ignore: &IgnoreList) -> bool {
+    !is_whiteout(&file.stamp) && is_excluded(file, ignore)
 }
 
 fn is_excluded(file: &ListedFile, ignore: &IgnoreList) -> bool {

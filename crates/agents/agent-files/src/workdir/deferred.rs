@@ -86,14 +86,17 @@ impl DeferredChanges {
     }
 
     /// Attributes the changes that were found between steps to the step that is beginning.
-    pub(crate) fn assign_to_step(&mut self) {
+    /// Returns whether there were any.
+    pub(crate) fn assign_to_step(&mut self) -> bool {
+        let mut has_assigned = false;
         for change in self.changes.values_mut() {
             for step in [&mut change.first, &mut change.last] {
                 if *step == NO_STEP {
-                    *step = self.step;
+                    (*step, has_assigned) = (self.step, true);
                 }
             }
         }
+        has_assigned
     }
 
     pub(super) fn has_change_under(&self, prefix: &[u8]) -> bool {

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use prism_agent_blobs::{MAX_DIRECTORY_BYTES, MAX_ENTRIES, WORKDIR_CHANGES, WORKDIR_ORIGINALS};
 use prism_safe_files::walk::join;
 use rustix::fs::FileType;
+use serde::{Deserialize, Serialize};
 
 use super::ChangedFile;
 use crate::error::Result;
@@ -16,15 +17,37 @@ const FULL: u64 = 1 << 30;
 /// New files leave some room for the saved ones to grow.
 const NEW_FILES_MAX: u64 = FULL / 20 * 19;
 
-#[derive(Clone, Copy, Default)]
-struct VersionSize {
-    bytes: u64,
-    entries: usize,
-    name_bytes: usize,
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct VersionSize {
+    pub(crate) bytes: u64,
+    pub(crate) entries: usize,
+    pub(crate) name_bytes: usize,
 }
 
 impl VersionSize {
-    fn with<'a>(mut self, files: impl IntoIterator<Item = &'a ListedFile>) -> Self {
+    pub(crate) fn plus(self, other: Self) -> Self {
+        Self {
+            bytes: self.bytes.saturating_add(other.bytes),
+            entries: self.entries + other.entries,
+            name_bytes: self.name_bytes + other.name_bytes,
+        }
+    }
+
+    /// `part` must be included.
+    pub(crate) fn minus(self, part: Self) -> Self {
+        Self {
+            bytes: self.bytes - part.bytes,
+            entries: self.entries - part.entries,
+            name_bytes: self.name_bytes - part.name_bytes,
+        }
+    }
+
+    /// Whether a version of this size leaves no new file out.
+    pub(crate) fn admits_new_files(self) -> bool {
+        self.share() <= NEW_FILES_MAX
+    }
+
+    pub(crate) fn with<'a>(mut self, files: impl IntoIterator<Item = &'a ListedFile>) -> Self {
         for file in files {
             if file.stamp.file_type() == FileType::RegularFile {
                 self.bytes = self.bytes.saturating_add(file.stamp.size);
@@ -130,9 +153,10 @@ fn add_new(
     left_out
 }
 
-/// Returns the paths whose new contents are left out.
+/// Returns the paths whose new contents are left out. `unlisted` is the rest of the version.
 pub(crate) fn add_changes(
     listing: &mut Vec<ListedFile>,
+    unlisted: VersionSize,
     changes: Vec<ChangedFile>,
 ) -> Result<Vec<Vec<u8>>> {
     let (before, mut new) = (listing.len(), Vec::new());
@@ -144,7 +168,7 @@ pub(crate) fn add_changes(
     }
     let roots =
         [WORKDIR_CHANGES, WORKDIR_ORIGINALS].map(|name| ListedFile::synthetic(name.to_vec(), None));
-    let size = VersionSize::default().with(listing.iter().chain(&roots));
+    let size = unlisted.with(listing.iter().chain(&roots));
     // The capture checks the bytes, and counts hard links once.
     if listing.len() > before && (size.entries > MAX_ENTRIES || size.name_bytes > MAX_NAME_BYTES) {
         return Err(limit_error(

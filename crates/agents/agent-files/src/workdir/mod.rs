@@ -3,6 +3,7 @@
 
 mod changes;
 pub(crate) mod deferred;
+mod edits;
 mod layers;
 mod limits;
 pub(crate) mod overwritten;
@@ -10,9 +11,9 @@ pub(crate) mod replay;
 mod restore;
 pub(crate) mod staging;
 
-pub(crate) use changes::{ChangedFile, WorkdirState};
+pub(crate) use changes::{ChangedFile, WorkdirState, is_unwatched};
 pub use layers::RootLayout;
-pub(crate) use limits::add_changes;
+pub(crate) use limits::{VersionSize, add_changes};
 pub(crate) use restore::{remove, restore};
 
 /// A version records a deleted file as a link with this target, which every release can read.

@@ -8,7 +8,6 @@ use prism_agent_blobs::{EntryKind, Manifest, WORKDIR_CHANGES};
 use rustix::fs::{AtFlags, FileType, Mode, OFlags, chmodat, fstat, renameat};
 use rustix::io::Errno;
 
-use super::RootLayout;
 use crate::BlobClient;
 use crate::error::Result;
 use crate::restore::write_files;
@@ -19,17 +18,10 @@ pub(crate) const SUFFIX: &str = ".before-replay";
 /// Beside the agent's directory. Files are named after their positions in the manifest.
 const DOWNLOADS: &str = "overwritten";
 
-fn open_workdir(selection: &FileSelection) -> Result<Option<DirectoryTree>> {
-    selection
-        .root
-        .as_ref()
-        .map_or(Ok(None), RootLayout::open_workdir)
-}
-
 /// Returns the positions of the files that no longer begin with their saved content.
 pub(crate) fn find(selection: &FileSelection, manifest: &Manifest) -> Result<Vec<usize>> {
     let mut positions = Vec::new();
-    let Some(tree) = open_workdir(selection)? else {
+    let Some(tree) = selection.open_workdir()? else {
         return Ok(positions);
     };
     for (at, entry) in manifest.entries.iter().enumerate() {
@@ -75,7 +67,7 @@ pub(crate) fn keep(
     selection: &mut FileSelection,
     manifest: &Manifest,
 ) -> Result<()> {
-    let Some(tree) = open_workdir(selection)? else {
+    let Some(tree) = selection.open_workdir()? else {
         return Ok(());
     };
     let downloads = DirectoryTree::open(&directory.with_file_name(DOWNLOADS))?;

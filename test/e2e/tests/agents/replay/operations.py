@@ -7,9 +7,9 @@ import socket
 import zlib
 
 import prism
+from slot_files import prepare_slots, read_values, write_value
 
 PROXY = f"/outside/{os.environ['PRISM_AGENT']}.socket"
-DIRECTORY = os.environ["PRISM_AGENT_DIR"]
 RETRY = {"on_crash": "retry", "max_attempts": 100}
 BACKOFF = {"initial": 0.01, "max": 0.01}
 INBOX = {}
@@ -88,8 +88,7 @@ async def work(name, seen, *, hangs=False, fails_once=False, nested=False, **opt
         value = report("effect", node=node, seen=seen, effect_key=step.effect_key)
         if nested:
             await work(f"{name}i", seen)
-        with open(f"{DIRECTORY}/{node}", "w") as file:
-            file.write(value)
+        write_value(value)
         delay = report("written", node=node)
         await asyncio.sleep(3600 if hangs else delay)
         if fails_once and step.number == 1:
@@ -130,21 +129,16 @@ def inbox_of(name):
     return {node: body for node, body in INBOX.items() if node.startswith(name)}
 
 
-def read_file(name):
-    with open(f"{DIRECTORY}/{name}") as file:
-        return file.read()
-
-
 def write_effect(node):
     value = report("effect", node=node, seen={}, effect_key=prism.current_step().effect_key)
-    with open(f"{DIRECTORY}/{node}", "w") as file:
-        file.write(value)
+    write_value(value)
     report("written", node=node)
 
 
 def connect():
     """Sends the program's calls through the test's proxy."""
-    files = {name: read_file(name) for name in os.listdir(DIRECTORY)}
+    files = read_values()
+    prepare_slots()
     report("started", socket=os.environ["PRISM_AGENT_SOCKET"], files=files)
     os.environ["PRISM_AGENT_SOCKET"] = PROXY
 

@@ -226,26 +226,17 @@ impl HostedRun {
             name: record.step.clone(),
             attempt: Some(record.attempt),
             effect_key: Some(record.effect_key.clone()),
-            result: result.clone(),
+            result,
             error,
             usage: None,
             set: None,
             send: None,
         };
         let mut call = AgentCall::Finish(Box::new(finish));
-        let masked_result = self.adapt_to_servers(&mut call).await?;
+        self.adapt_to_servers(&mut call).await?;
         let AgentCall::Finish(finish) = call else {
             unreachable!("masking keeps the kind of a call");
         };
-        let mut view = self.finish_local(finish, HostCall::Program).await?;
-        include_result(&mut view, masked_result.or(result));
-        Ok(view)
-    }
-}
-
-/// The leader omits a result that equals the one it was sent, which the program may not have seen.
-pub(crate) fn include_result(step: &mut StepView, sent: Option<Json>) {
-    if step.state == StepState::Completed && step.result.is_none() {
-        step.result = sent;
+        self.finish_local(finish, HostCall::Program).await
     }
 }

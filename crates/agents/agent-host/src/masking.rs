@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use prism_api::agent::{AgentCall, Json, SecretMask, turns_unsupported};
+use prism_api::agent::{AgentCall, SecretMask, turns_unsupported};
 use prism_protocol::{HostCall, HostReply, RedactedBytes};
 use prism_types::{Reason, Rejection};
 
@@ -23,15 +23,16 @@ impl HostedRun {
         Ok(self.turns_supported.load(Ordering::Relaxed))
     }
 
-    /// Adapts a call to servers with an older data format. Returns a result that this has masked.
-    pub async fn adapt_to_servers(&self, call: &mut AgentCall) -> Result<Option<Json>, Rejection> {
+    /// Adapts a call to servers with an older data format.
+    pub async fn adapt_to_servers(&self, call: &mut AgentCall) -> Result<(), Rejection> {
         let mask = self.mask();
         let is_affected = call.uses_turns() || (call.records_values() && !mask.is_empty());
         match is_affected && !self.supports_turns().await? {
-            true if call.uses_turns() => Err(turns_unsupported()),
-            true => Ok(mask.values(call)),
-            false => Ok(None),
+            true if call.uses_turns() => return Err(turns_unsupported()),
+            true => mask.values(call),
+            false => {}
         }
+        Ok(())
     }
 
     /// The secrets that the leader must look for.

@@ -23,7 +23,6 @@ use prism_types::{Outcome, Reason, Rejection};
 use tokio::net::{UnixListener, UnixStream};
 
 use crate::calls::outlives_client;
-use crate::command::include_result;
 use crate::limits::{Allowance, BODY_MAX, Reservation, RunLimits};
 use crate::oversized::SmallFields;
 use crate::run::{HostedRun, blocking, interrupted, until_cancelled};
@@ -172,7 +171,7 @@ impl SocketClient {
             ..=INLINE_PARSE_MAX => parse()?,
             _ => blocking(parse).await?,
         };
-        let masked_result = self.run.adapt_to_servers(&mut call).await?;
+        self.run.adapt_to_servers(&mut call).await?;
         if !outlives_client(&call) {
             return self.run.answer(call).await;
         }
@@ -181,11 +180,7 @@ impl SocketClient {
             let _memory = memory;
             until_cancelled(&client.run.released, Box::pin(client.run.answer(call))).await
         });
-        let mut reply = task.await.map_err(|_| interrupted())??;
-        if let AgentReply::Step(step) = &mut reply {
-            include_result(step, masked_result);
-        }
-        Ok(reply)
+        task.await.map_err(|_| interrupted())?
     }
 
     /// Reads a refused body to its end too, since most clients see a response only after sending.

@@ -139,3 +139,11 @@ async fn a_finish_above_the_body_limit_closes_its_step() {
     );
     run.begin("b", Some(true)).await;
 }
+
+#[tokio::test]
+async fn finish_returns_the_result_that_the_leader_does_not_send_back() {
+    let run = TestRun::start(None).await;
+    run.begin("a", None).await;
+    let step = run.call("finish", r#"{"name":"a","result":7}"#).await;
+    assert_eq!(step["result"], 7);
+}

@@ -124,7 +124,7 @@ impl AgentService {
                 reply.error.as_deref().unwrap_or_default(),
             )),
             Some(result) => match self.check_reply(id, call, &store.masked(result)).await {
-                Ok(()) => store.store_outcome(result).await?,
+                Ok(()) => store.store_reply(result).await?,
                 Err(error) if error.retryable => return Err(error),
                 Err(error) => Err(error.into()),
             },

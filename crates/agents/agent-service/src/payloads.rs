@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use prism_agents::limits::{INLINE_MAX, PAYLOAD_MAX};
+use prism_agents::limits::{INLINE_MAX, INLINE_RESULT_MAX, PAYLOAD_MAX};
 use prism_agents::{MaskedPayload, Payload, StepError, StepResult};
 use prism_api::agent::Json;
 use prism_types::{AgentId, Name, Reason, Rejection};
@@ -25,6 +25,10 @@ pub struct PayloadStore<'a> {
 impl PayloadStore<'_> {
     /// Makes a value durable, unless it is small enough to be inline.
     pub async fn store(self, value: &Json) -> Result<Payload> {
+        self.store_within(value, INLINE_MAX).await
+    }
+
+    async fn store_within(self, value: &Json, inline_max: usize) -> Result<Payload> {
         check_size("a value", value.as_str().len() as u64, PAYLOAD_MAX)?;
         match (self.run, Box::pin(self.seal(value)).await?) {
             (Some((agent, _)), Some((line, masked))) => {
@@ -37,10 +41,10 @@ impl PayloadStore<'_> {
                 Ok(Payload::Masked(Box::new(MaskedPayload {
                     agent,
                     size: masked.as_str().len() as u64,
-                    text: self.store_text(&text).await?,
+                    text: self.store_text(&text, inline_max).await?,
                 })))
             }
-            _ => self.store_text(value.as_str()).await,
+            _ => self.store_text(value.as_str(), inline_max).await,
         }
     }
 
@@ -50,8 +54,9 @@ impl PayloadStore<'_> {
         masked.map_or(Cow::Borrowed(value), |(masked, _)| Cow::Owned(masked))
     }
 
-    async fn store_text(self, text: &str) -> Result<Payload> {
-        if text.len() <= INLINE_MAX {
+    async fn store_text(self, text: &str, inline_max: usize) -> Result<Payload> {
+        let size = text.len();
+        if size <= INLINE_MAX || (size <= inline_max && self.service.inline_budget.admit(size)) {
             return Ok(Payload::Inline(text.into()));
         }
         let blobs = self.service.control.blobs();
@@ -78,24 +83,29 @@ impl PayloadStore<'_> {
         self.store(value).await
     }
 
-    /// Stores a result. An oversized result becomes the step's error.
+    /// Stores the result of a step. An oversized result becomes the step's error.
     pub(crate) async fn store_outcome(self, value: &Json) -> Result<Result<Payload, StepError>> {
-        match self.store(value).await {
-            Err(error) if error.reason == Reason::TooLarge => Ok(Err(error.into())),
-            stored => stored.map(Ok),
-        }
+        let inline_max = match self.service.supports_turns().await {
+            true => INLINE_RESULT_MAX,
+            false => INLINE_MAX,
+        };
+        as_outcome(self.store_within(value, inline_max).await)
+    }
+
+    /// Stores the result of a call, which may end up in a record that is never packed.
+    pub(crate) async fn store_reply(self, value: &Json) -> Result<Result<Payload, StepError>> {
+        as_outcome(self.store(value).await)
     }
 
     async fn text(self, payload: &Payload) -> Result<String> {
-        match payload {
-            Payload::Inline(text) => Ok(text.to_string()),
-            Payload::Blob(blob) => {
-                let blobs = self.service.control.blobs();
-                let bytes = Box::pin(blobs.get(self.namespace, **blob)).await?;
-                String::from_utf8(bytes.into()).map_err(internal)
-            }
-            Payload::Masked(masked) => self.masked_text(masked).await,
-        }
+        let blob = match payload {
+            Payload::Inline(text) => return Ok(text.to_string()),
+            Payload::Masked(masked) => return self.masked_text(masked).await,
+            Payload::Blob(blob) => **blob,
+            Payload::Packed(place) => place.blob,
+        };
+        let blobs = self.service.control.blobs();
+        text_in(payload, Box::pin(blobs.get(self.namespace, blob)).await?)
     }
 
     fn masked_text<'b>(self, masked: &'b MaskedPayload) -> BoxFuture<'b, Result<String>>
@@ -131,11 +141,39 @@ impl PayloadStore<'_> {
     /// Loads a result in the form that programs see.
     pub async fn load_result(self, result: &StepResult) -> Result<Json> {
         let text = match result.payload() {
-            Some(payload) => self.text(payload).await?,
-            None => "null".to_owned(),
+            Some(payload) => Some(self.text(payload).await?),
+            None => None,
         };
-        Json::new(result.to_json(&text)).map_err(internal)
+        result_json(result, text)
     }
+}
+
+fn as_outcome(stored: Result<Payload>) -> Result<Result<Payload, StepError>> {
+    match stored {
+        Err(error) if error.reason == Reason::TooLarge => Ok(Err(error.into())),
+        stored => stored.map(Ok),
+    }
+}
+
+/// Takes an unmasked payload's text from the content of its blob.
+pub(crate) fn text_in(payload: &Payload, content: Bytes) -> Result<String> {
+    let bytes = match payload {
+        Payload::Packed(place) => content
+            .get(place.offset..place.offset + place.size)
+            .ok_or_else(|| internal("a result lies outside its blob"))?
+            .to_vec(),
+        _ => content.into(),
+    };
+    String::from_utf8(bytes).map_err(internal)
+}
+
+/// A result in the form that programs see, given the text of its payload.
+pub(crate) fn result_json(result: &StepResult, text: Option<String>) -> Result<Json> {
+    Json::new(match (result, text) {
+        (StepResult::Value(_), Some(text)) => text,
+        (_, text) => result.to_json(text.as_deref().unwrap_or("null")),
+    })
+    .map_err(internal)
 }
 
 pub(crate) fn check_size(item: &str, size: u64, limit: u64) -> Result<()> {

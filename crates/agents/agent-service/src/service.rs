@@ -11,6 +11,7 @@ use prism_types::{AgentId, Name, Reason, Rejection, TokenId};
 
 use crate::blocked_saves::BlockedSaves;
 use crate::hosts::VerifiedRuns;
+use crate::inline_budget::InlineBudget;
 use crate::replays::TrackedRuns;
 use crate::sealing::{CallSecrets, SealingKeys};
 use crate::{JobAdmission, PayloadStore, Result};
@@ -25,6 +26,7 @@ pub struct AgentService {
     pub(crate) turns_supported: AtomicBool,
     pub(crate) keys: SealingKeys,
     pub(crate) blocked: BlockedSaves,
+    pub(crate) inline_budget: InlineBudget,
     pub(crate) replays: Mutex<TrackedRuns>,
 }
 
@@ -67,6 +69,7 @@ impl AgentService {
             turns_supported: AtomicBool::new(false),
             keys: SealingKeys::default(),
             blocked: BlockedSaves::default(),
+            inline_budget: InlineBudget::default(),
             replays: Mutex::default(),
         }
     }

@@ -55,6 +55,14 @@ pub const TEXT_BYTES_MAX: usize = 4_096;
 pub const COMMAND_BYTES_MAX: usize = 64 << 10;
 /// Bytes of JSON that a record holds inline.
 pub const INLINE_MAX: usize = 1_024;
+/// Bytes of a step's result that its record holds inline at first. Needs data format 5.
+pub const INLINE_RESULT_MAX: usize = 16 << 10;
+/// The age at which an inline result above [`INLINE_MAX`] moves into a blob.
+pub const INLINE_RESULT_AGE: Millis = Millis(30_000);
+/// Bytes of such results in a cluster above which the oldest move at once.
+pub const INLINE_RESULTS_KEPT: u64 = 16 << 20;
+/// Bytes of such results in a cluster at which new ones go directly into blobs.
+pub const INLINE_RESULTS_MAX: u64 = 32 << 20;
 /// Consecutive starts without progress that park an agent.
 pub const FAILED_STARTS_MAX: u8 = 5;
 /// The time that a program has to report a step's timeout before Prism ends its run.

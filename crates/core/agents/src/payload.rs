@@ -4,7 +4,7 @@ use prism_types::{AgentId, Digest, Reason, Rejection};
 use serde::{Deserialize, Serialize};
 
 use crate::Text;
-use crate::limits::{INLINE_MAX, PAYLOAD_MAX};
+use crate::limits::{INLINE_MAX, INLINE_RESULT_MAX, PAYLOAD_MAX};
 
 /// Content that the servers keep outside the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -67,7 +67,7 @@ impl BlobRef {
 /// A JSON value, kept as text so that large integers and key order survive.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Payload {
-    /// Valid JSON of at most [`INLINE_MAX`] bytes.
+    /// Valid JSON of at most [`INLINE_MAX`] bytes, or [`INLINE_RESULT_MAX`] for a step's result.
     #[serde(rename = "i")]
     Inline(Text),
     /// Larger JSON. The blob must be durable before a command names it.
@@ -76,6 +76,23 @@ pub enum Payload {
     /// JSON that contained a secret.
     #[serde(rename = "m")]
     Masked(Box<MaskedPayload>),
+    /// A step's result that has moved into a [`crate::ResultPack`]. Needs data format 5.
+    #[serde(rename = "p")]
+    Packed(Box<PackedText>),
+}
+
+/// The place of a text in a blob that holds several.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PackedText {
+    /// The blob.
+    #[serde(rename = "b")]
+    pub blob: BlobRef,
+    /// The position of the first byte.
+    #[serde(rename = "o")]
+    pub offset: usize,
+    /// The size in bytes.
+    #[serde(rename = "n")]
+    pub size: usize,
 }
 
 /// A value whose secrets only the agent that recorded it may read.
@@ -110,17 +127,41 @@ impl Payload {
     pub fn inline(&self) -> Option<&str> {
         match self {
             Self::Inline(text) => Some(text),
-            Self::Blob(_) => None,
+            Self::Blob(_) | Self::Packed(_) => None,
             Self::Masked(masked) => Some(masked.text.inline()?.split_once('\n')?.1),
         }
     }
 
-    /// The blob, if the text is not inline.
+    /// The stored text with its encrypted parts, if it is inline.
+    pub(crate) fn inline_text(&self) -> Option<&Text> {
+        match self {
+            Self::Inline(text) => Some(text),
+            Self::Blob(_) | Self::Packed(_) => None,
+            Self::Masked(masked) => masked.text.inline_text(),
+        }
+    }
+
+    /// Replaces the stored text with its place in a blob.
+    pub(crate) fn pack(&mut self, place: PackedText) {
+        match self {
+            Self::Masked(masked) => masked.text.pack(place),
+            _ => *self = Self::Packed(Box::new(place)),
+        }
+    }
+
+    /// Whether the stored text exceeds [`INLINE_MAX`], wherever it is.
+    pub fn is_large(&self) -> bool {
+        self.inline_text()
+            .is_none_or(|text| text.len() > INLINE_MAX)
+    }
+
+    /// The blob that contains the text, if it is not inline.
     pub fn blob(&self) -> Option<BlobRef> {
         match self {
             Self::Inline(_) => None,
             Self::Blob(blob) => Some(**blob),
             Self::Masked(masked) => masked.text.blob(),
+            Self::Packed(place) => Some(place.blob),
         }
     }
 
@@ -130,14 +171,15 @@ impl Payload {
             Self::Inline(text) => text.len() as u64,
             Self::Blob(blob) => blob.size,
             Self::Masked(masked) => masked.size,
+            Self::Packed(place) => place.size as u64,
         }
     }
 
     /// Checks the size limit.
     pub fn check(&self) -> Result<(), Rejection> {
         let (size, limit) = match self {
-            Self::Inline(text) => (text.len() as u64, INLINE_MAX as u64),
-            Self::Blob(_) | Self::Masked(_) => (self.size(), PAYLOAD_MAX),
+            Self::Inline(text) => (text.len() as u64, INLINE_RESULT_MAX as u64),
+            Self::Blob(_) | Self::Masked(_) | Self::Packed(_) => (self.size(), PAYLOAD_MAX),
         };
         if size <= limit {
             return Ok(());

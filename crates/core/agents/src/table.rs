@@ -59,6 +59,7 @@ pub struct AgentTable {
     pub(crate) turns_archivable: BTreeSet<(TimeMs, AgentId)>,
     /// Agents that need to run but whose journals are archived, each with the next archive to load.
     pub(crate) waking: BTreeSet<(AgentId, BlobRef)>,
+    pub(crate) inline_results: crate::pack::InlineResults,
     pub(crate) open_steps: BTreeSet<(AgentId, Text)>,
     pub(crate) open_requests: BTreeSet<(AgentId, Id)>,
     /// Waiting steps by event, then by their order of arrival.
@@ -183,6 +184,7 @@ impl AgentTable {
         if let Some(at) = deadline {
             update_set(&mut self.deadlines, (at, key.clone()), add);
         }
+        self.inline_results.link(key, record, add);
         self.link_namespace(key, record, add);
     }
 

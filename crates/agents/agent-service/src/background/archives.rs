@@ -1,11 +1,12 @@
 //! Moves the journals of idle agents to blobs, and restores them before the next run. The same
-//! loop archives finished turns.
+//! loop archives finished turns, and packs the large results of all agents.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::{join, join_all};
-use prism_agents::{AgentCommand, BlobRef};
+use futures::{StreamExt, stream};
+use prism_agents::{AgentCommand, BlobRef, PackingRound, ResultPack};
 use prism_state::State;
 use prism_types::{AgentId, ConditionKind, Reason, TimeMs};
 
@@ -41,22 +42,29 @@ fn due(candidates: impl Iterator<Item = (TimeMs, AgentId)>, now: TimeMs) -> Vec<
     Vec::from_iter(due.take(BATCH).map(|(_, id)| id))
 }
 
+/// Selects the work of one round, and corrects the estimate of the inline results.
+fn plan(service: &AgentService, state: &State) -> (Vec<AgentId>, PackingRound) {
+    let (table, now) = (state.agents(), service.control.now());
+    service.inline_budget.correct(table.inline_result_bytes());
+    let mut round = table.next_packing(now);
+    round.turns = round.turns.into_iter().take(BATCH).collect();
+    round
+        .turns
+        .extend(due(table.turn_archive_candidates(), now));
+    (due(table.archive_candidates(), now), round)
+}
+
 pub(super) async fn archive_due(service: &AgentService) {
-    let batches = |s: &State| {
-        let (table, now) = (s.agents(), service.control.now());
-        (
-            due(table.archive_candidates(), now),
-            due(table.turn_archive_candidates(), now),
-        )
-    };
     let mut runner = service
         .control
         .runner(ConditionKind::AgentStorage.of("archives"))
         .every(ARCHIVE_INTERVAL);
     loop {
         let round = async {
-            let (journals, turns) = service.control.read(batches).await;
-            let (mut results, more) = join(
+            let (journals, PackingRound { packs, turns }) =
+                service.control.read(|s| plan(service, s)).await;
+            let mut results = store_packs(service, packs).await;
+            let (journals, turns) = join(
                 join_all(journals.into_iter().map(|id| archive(service, id))),
                 join_all(
                     turns
@@ -65,7 +73,7 @@ pub(super) async fn archive_due(service: &AgentService) {
                 ),
             )
             .await;
-            results.extend(more);
+            results.extend(journals.into_iter().chain(turns));
             let has_progress = results.iter().any(Result::is_ok);
             match results.into_iter().next() {
                 // These mean that the agent woke up or was deleted.
@@ -78,10 +86,28 @@ pub(super) async fn archive_due(service: &AgentService) {
                 _ => Ok(has_progress),
             }
         };
-        if runner.round(round).await != Some(true) {
-            runner.pause().await;
+        match runner.round(round).await {
+            Some(true) => {}
+            Some(false) => tokio::select! {
+                () = runner.pause() => {}
+                () = service.inline_budget.pressure() => {}
+            },
+            None => runner.pause().await,
         }
     }
+}
+
+async fn store_packs(service: &AgentService, packs: Vec<ResultPack>) -> Vec<Result<()>> {
+    let stores = stream::iter(packs).map(|pack| store_pack(service, pack));
+    stores.buffer_unordered(BATCH).collect().await
+}
+
+async fn store_pack(service: &AgentService, pack: ResultPack) -> Result<()> {
+    let agent = service.agent(pack.agent).await?;
+    let blobs = service.control.blobs();
+    let blob = blobs.put(&agent.namespace, pack.content().into()).await?;
+    let command = AgentCommand::PackResults(blob, Arc::new(pack));
+    service.propose(command).await.map(drop)
 }
 
 async fn archive(service: &AgentService, id: AgentId) -> Result<()> {
@@ -94,6 +120,11 @@ async fn archive(service: &AgentService, id: AgentId) -> Result<()> {
     let Some((agent, archive)) = service.control.read(next).await else {
         return Ok(());
     };
+    // A restored archive must not bring large results back into memory. The next round archives it.
+    let packs = ResultPack::plan(&archive.steps);
+    if !packs.is_empty() {
+        return store_packs(service, packs).await.into_iter().collect();
+    }
     let (body, references) = (archive.encode(), archive.blobs().collect());
     let blob = service
         .control

@@ -8,6 +8,7 @@ mod feed;
 mod jobs;
 mod messages;
 mod queries;
+mod results;
 mod rights;
 mod steps;
 mod tokens;

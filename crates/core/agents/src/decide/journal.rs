@@ -1,4 +1,4 @@
-//! Shrinks journals: stashes drop steps, and archives move them out of memory.
+//! Shrinks journals: stashes drop steps, and packs and archives move them out of memory.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -10,8 +10,8 @@ use crate::limits::{FIBERS_MAX, STEPS_MAX};
 use crate::name::check_name;
 use crate::table::PerAgent;
 use crate::{
-    AgentPhase, BlobRef, CommandReply, JournalArchive, NewStash, Record, RecordKey, ReplayRule,
-    StashRecord, Text,
+    AgentPhase, BlobRef, CommandReply, JournalArchive, NewStash, PackedText, Record, RecordKey,
+    ReplayRule, ResultPack, StashRecord, StepResult, Text,
 };
 
 pub(super) fn with_prefix<'a, V>(
@@ -113,6 +113,22 @@ impl Draft<'_> {
         self.commit_directory(id, new.directory);
         self.mark_progress(id);
         Ok(CommandReply::Stashed(number))
+    }
+
+    /// Skips the steps that were dropped, or got another result, since the pack was planned.
+    pub fn pack_results(&mut self, blob: BlobRef, pack: &ResultPack) {
+        let mut offset = 0;
+        for (name, text) in &pack.results {
+            let size = text.len();
+            if let Some(mut step) = self.step(pack.agent, name)
+                && step.packable_result() == Some(text)
+                && let Some(StepResult::Value(payload)) = &mut step.result
+            {
+                payload.pack(PackedText { blob, offset, size });
+                self.put_step(step);
+            }
+            offset += size;
+        }
     }
 
     pub fn archive(&mut self, blob: BlobRef, archive: &JournalArchive) -> Result<()> {

@@ -1,5 +1,5 @@
 program() {
-    if [ "$PRISM_AGENT" = files ]; then once write; else begin big; finish big "\"$(printf %02000d 0)\""; fi
+    if [ "$PRISM_AGENT" = files ]; then once write; else begin big; finish big "\"$(printf %020000d 0)\""; fi
     hold "$PRISM_AGENT"
 }
 metrics() { http-request -H "Authorization: Bearer $(context token)" "$(context api)/metrics"; }

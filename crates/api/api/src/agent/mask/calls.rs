@@ -2,7 +2,7 @@
 //! and a step's input and command because only a digest and a preview are kept.
 
 use super::SecretMask;
-use crate::agent::{Action, AgentCall, FinishBody, Json};
+use crate::agent::{Action, AgentCall, FinishBody};
 
 impl AgentCall {
     /// Whether the call may have values that its program can read back.
@@ -44,21 +44,30 @@ impl SecretMask {
         texts.into_iter().for_each(|text| self.text(text));
     }
 
-    /// Masks the other fields for good, for servers that cannot encrypt them. Returns the result of
-    /// a `finish` call if that changed it.
-    pub fn values(&self, call: &mut AgentCall) -> Option<Json> {
-        match call {
-            AgentCall::Finish(finish) => return self.finish(finish),
-            AgentCall::Step(step) => self.action_value(step.action.as_mut()?),
-            AgentCall::Stash(stash) => self.json_in_place(stash.state.as_mut()?),
-            AgentCall::Complete(complete) => self.json_in_place(complete.result.as_mut()?),
-            AgentCall::Query(query) => self.json_in_place(query.reply.as_mut()?.result.as_mut()?),
-            _ => {}
+    /// Masks the other fields for good, for servers that cannot encrypt them.
+    pub fn values(&self, call: &mut AgentCall) {
+        let value = match call {
+            AgentCall::Finish(finish) => {
+                self.finish_effects(finish);
+                finish.result.as_mut()
+            }
+            AgentCall::Step(step) => {
+                if let Some(action) = &mut step.action {
+                    self.action_value(action);
+                }
+                None
+            }
+            AgentCall::Stash(stash) => stash.state.as_mut(),
+            AgentCall::Complete(complete) => complete.result.as_mut(),
+            AgentCall::Query(query) => query.reply.as_mut().and_then(|it| it.result.as_mut()),
+            _ => None,
+        };
+        if let Some(value) = value {
+            self.json_in_place(value);
         }
-        None
     }
 
-    fn finish(&self, finish: &mut FinishBody) -> Option<Json> {
+    fn finish_effects(&self, finish: &mut FinishBody) {
         if let Some(error) = &mut finish.error {
             self.text(&mut error.message);
         }
@@ -67,8 +76,6 @@ impl SecretMask {
         for json in values.flat_map(|set| &mut set.value).chain(bodies) {
             self.json_in_place(json);
         }
-        let (masked, _) = self.json(finish.result.as_ref()?)?;
-        Some(finish.result.insert(masked).clone())
     }
 
     /// Masks the value that an action carries.

@@ -189,8 +189,8 @@ pub(crate) async fn steps(app: &App, request: &ApiRequest) -> ApiResult<Response
         let is_large = step
             .result
             .as_ref()
-            .and_then(|result| result.payload()?.blob())
-            .is_some();
+            .and_then(|result| result.payload())
+            .is_some_and(|payload| payload.is_large());
         items.push(match is_large && only.is_none() {
             true => views::step(&step, None),
             false => {

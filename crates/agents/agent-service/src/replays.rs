@@ -8,9 +8,10 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use prism_agents::{
     AgentCommand, Caller, Digest, ProgramCall, ReplayOptions, ReplayRule, ReplayStage,
-    ReplayTracker, ReplayUpdate, ReplayVerdict, Text,
+    ReplayTracker, ReplayUpdate, ReplayVerdict, StepRecord, Text,
 };
 use prism_api::agent::StepCall;
+use prism_protocol::{HostCall, HostRequest};
 use prism_state::{DataFormat, State};
 use prism_types::{AgentId, Backoff, TimeMs};
 use tokio::time::Instant;
@@ -170,6 +171,52 @@ impl AgentService {
             tokio::time::sleep(delay).await;
             delay = RECHECK_BACKOFF.after(delay);
         }
+        self.commit_stage(caller, &run).await?;
+        Ok(true)
+    }
+
+    /// Returns the record of each named step that the run's host may replay alone.
+    pub(crate) async fn prefetchable_steps(
+        &self,
+        caller: Caller,
+        names: &[String],
+    ) -> Result<Vec<Option<Arc<StepRecord>>>> {
+        let Some(run) = self.tracked_run(caller).await else {
+            return Ok(vec![None; names.len()]);
+        };
+        let select = |s: &State| {
+            let tracker = &mut run.lock().tracker;
+            Vec::from_iter(names.iter().map(|name| tracker.prefetch(s.agents(), name)))
+        };
+        let steps = self.control.read(select).await;
+        // The next leader must know that it has not seen the whole replay.
+        self.commit_stage(caller, &run).await?;
+        Ok(steps)
+    }
+
+    /// Takes a host's report of the steps that it has replayed alone, before its call is judged.
+    pub(crate) async fn note_replayed(&self, caller: Caller, request: &HostRequest) {
+        match &request.replayed {
+            Some(names) if !names.is_empty() => {
+                if let Some(run) = self.tracked_run(caller).await {
+                    for name in names {
+                        run.lock().tracker.note_replayed(name);
+                    }
+                }
+            }
+            // The host's own calls may have been sent before the program started.
+            None if matches!(request.call, HostCall::Program(_)) => {
+                let key = (caller.agent, caller.fence);
+                let known = self.replays.lock().runs.get(&key).cloned();
+                if let Some(run) = known {
+                    run.lock().tracker.forget_prefetched();
+                }
+            }
+            _ => {}
+        }
+    }
+
+    async fn commit_stage(&self, caller: Caller, run: &SharedRun) -> Result<()> {
         let stage = run.lock().tracker.stage();
         let committed_stage = run.lock().committed_stage;
         if stage > committed_stage {
@@ -177,7 +224,13 @@ impl AgentService {
                 .await?;
             run.lock().committed_stage = stage;
         }
-        Ok(true)
+        Ok(())
+    }
+
+    /// Whether the run has requested every recorded step, so that no new step can diverge.
+    pub(crate) async fn has_replayed_all(&self, caller: Caller) -> bool {
+        let run = self.tracked_run(caller).await;
+        run.is_some_and(|run| !run.lock().tracker.has_unvisited())
     }
 
     async fn update_replay(&self, caller: Caller, update: ReplayUpdate) -> Result<()> {

@@ -570,3 +570,64 @@ fn the_result_of_a_skipped_step_can_be_corrected_after_it_failed_the_program() {
     };
     assert_eq!(json(&step), 7);
 }
+
+impl Checked {
+    fn prefetch(&mut self, name: &str) -> bool {
+        self.tracker.prefetch(&self.w.table, name).is_some()
+    }
+}
+
+#[test]
+fn a_new_step_waits_for_prefetched_steps_until_they_are_reported() {
+    let mut run = recorded(&["a", "b", "c"]).restarted();
+    assert!(run.prefetch("a") && run.prefetch("b"));
+    assert!(!run.prefetch("c"), "the leader must see the end");
+    run.runs(&["c"]);
+    for name in ["a", "b"] {
+        assert!(run.holds(request("new")));
+        run.tracker.note_replayed(name);
+    }
+    run.runs(&["new"]);
+}
+
+#[test]
+fn a_lost_report_replaces_the_run_instead_of_parking() {
+    let mut run = recorded(&["a", "b"]).restarted();
+    assert!(run.prefetch("a"));
+    run.tracker.forget_prefetched();
+    run.runs(&["b"]);
+    assert!(!run.parks(request("new")));
+    assert!(run.w.must_stop(run.a));
+    assert!(run.w.table.step(run.a, "new").is_none());
+}
+
+#[test]
+fn a_step_is_prefetched_only_if_its_replay_changes_and_reveals_nothing() {
+    let mut run = recorded(&["plain"]);
+    let (w, a) = (&mut run.w, run.a);
+    let required = |step: &mut BeginStep| step.replay.rule = ReplayRule::Required;
+    w.call(a, begin_with("unread", receive(None), required));
+    w.run(send("a", "1"));
+    let masked = Payload::Masked(Box::new(MaskedPayload {
+        agent: a,
+        size: 1,
+        text: Payload::of("sealed\n1"),
+    }));
+    for name in ["masked", "cancelled", "open"] {
+        w.call(a, request_with(name, |step| step.on_crash = OnCrash::Retry));
+    }
+    w.call(a, finish_with("masked", |it| it.outcome = Ok(masked)));
+    w.call(a, cancel_step("cancelled"));
+    w.advance(Millis(1));
+    run.runs(&["end"]);
+    let mut run = run.restarted();
+    let names = ["plain", "unread", "masked", "cancelled", "open", "absent"];
+    assert!(
+        names
+            .into_iter()
+            .filter(|it| run.prefetch(it))
+            .eq(["plain"])
+    );
+    run.w.restart(run.a);
+    assert!(!run.prefetch("plain"), "the run was replaced");
+}

@@ -5,6 +5,7 @@
 
 mod history;
 mod polls;
+mod prefetch;
 mod records;
 mod tracker;
 mod unvisited;

@@ -3,10 +3,14 @@
 //! A call that conflicts with a recorded step is held, because a parallel branch may still request
 //! that step. If the replay then stalls, the tracker reports a divergence.
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
 use prism_types::{AgentId, Millis, TimeMs};
 
 use super::history::{ExpectedStep, enclosing_steps, expected_steps, split};
 use super::polls::SetAsideReceives;
+use super::prefetch::{has_secrets, replays_unchanged};
 use super::unvisited::{UnvisitedSteps, labels};
 use super::{Divergence, ReplayRule, ReplayStage, ReplayUpdate, SkippedStep, StepSummary};
 use crate::{AgentRecord, AgentTable, ProgramCall, StepKind, StepRecord, StepState, Text};
@@ -44,8 +48,10 @@ pub struct ReplayTracker {
     agent: AgentId,
     fence: u64,
     accepted_epoch: u32,
-    /// Whether an earlier leader served part of the replay.
+    /// Whether an earlier leader or an earlier daemon of the node served part of the replay.
     partial: bool,
+    /// The steps that the run's host has fetched, and not reported as replayed.
+    prefetched: BTreeSet<Text>,
     unvisited: UnvisitedSteps,
     receives: SetAsideReceives,
     skipped: Box<[SkippedStep]>,
@@ -61,6 +67,7 @@ impl ReplayTracker {
             fence: agent.fence,
             accepted_epoch: agent.epochs.accepted,
             partial: stage == ReplayStage::Begun,
+            prefetched: BTreeSet::new(),
             unvisited: match checks && stage != ReplayStage::Done {
                 true => UnvisitedSteps::new(expected_steps(table, agent)),
                 false => UnvisitedSteps::default(),
@@ -77,6 +84,11 @@ impl ReplayTracker {
             true => ReplayStage::Done,
             false => ReplayStage::Begun,
         }
+    }
+
+    /// Whether a recorded step is yet to be requested, so that a new step needs [`Self::admit`].
+    pub fn has_unvisited(&self) -> bool {
+        self.unvisited.count() > 0
     }
 
     /// Marks the steps that a call names as replayed, and sets the result of a patch marker.
@@ -131,6 +143,36 @@ impl ReplayTracker {
             self.unvisited.visit_fiber(&stash.fiber);
         }
         true
+    }
+
+    /// Returns a recorded step if the run's host may replay it alone. The end of the history is
+    /// withheld, so that the leader sees the replay end. Commit [`Self::stage`] before the host gets it.
+    pub fn prefetch(&mut self, table: &AgentTable, name: &str) -> Option<Arc<StepRecord>> {
+        let agent = table.agent(self.agent)?;
+        let is_live = agent.fence == self.fence && !agent.run.as_ref()?.stopping;
+        let step = table.step(self.agent, name)?;
+        if !is_live
+            || self.unvisited.get(name)?.last
+            || !replays_unchanged(agent, step)
+            || has_secrets(step)
+        {
+            return None;
+        }
+        self.prefetched.insert(step.name.clone());
+        Some(step.clone())
+    }
+
+    /// Marks a step that the host has replayed alone.
+    pub fn note_replayed(&mut self, name: &str) {
+        self.prefetched.remove(name);
+        self.unvisited.visit(name);
+    }
+
+    /// Notes that the host has lost its list of replayed steps. As after a leader change, a call
+    /// that seems to diverge then replaces the run instead of parking the agent.
+    pub fn forget_prefetched(&mut self) {
+        let mut unreported = std::mem::take(&mut self.prefetched).into_iter();
+        self.partial |= unreported.any(|name| self.unvisited.get(&name).is_some());
     }
 
     fn visit_all(&mut self, names: &[Text]) {

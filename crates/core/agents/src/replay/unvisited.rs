@@ -123,6 +123,10 @@ impl UnvisitedSteps {
         self.steps.len()
     }
 
+    pub fn get(&self, name: &str) -> Option<&ExpectedStep> {
+        self.steps.get(self.names.get(name)?)
+    }
+
     pub fn earliest(&self) -> Option<&ExpectedStep> {
         self.steps.values().next()
     }

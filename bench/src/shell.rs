@@ -80,9 +80,16 @@ impl Shell {
 
     /// Starts `prismd dev` in `data`, and returns its client and PID. Needs a Tokio context.
     pub fn start_prismd(&mut self, flags: &str) -> Result<(Client, u32)> {
+        self.start_prismd_from(&servers::bin_dir()?, flags)
+    }
+
+    /// Like [`Self::start_prismd`], for the `prismd` in the directory `programs`.
+    pub fn start_prismd_from(&mut self, programs: &Path, flags: &str) -> Result<(Client, u32)> {
+        let prismd = std::path::absolute(programs.join("prismd"))?;
         self.daemon(
             &format!(
-                "prismd dev --data-dir data --api 127.0.0.1:0 --pressure-threshold 0.97 {flags}"
+                "'{}' dev --data-dir data --api 127.0.0.1:0 --pressure-threshold 0.97 {flags}",
+                prismd.display()
             ),
             "grep -q 'prismd is ready' log",
         )?;

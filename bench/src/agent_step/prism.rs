@@ -1,6 +1,6 @@
 //! Runs sandboxed agents on a `prismd` process, through the HTTP API.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -12,8 +12,8 @@ use serde_json::{Value, json};
 use super::TIMEOUT;
 use super::http::JsonClient;
 use super::samples::ProcessGroups;
-use crate::procs;
 use crate::shell::Shell;
+use crate::{procs, servers};
 
 /// A single node that runs until it is dropped.
 pub struct AgentNode {
@@ -27,8 +27,13 @@ pub struct AgentNode {
 
 impl AgentNode {
     pub fn start() -> Result<Self> {
+        Self::start_from(&servers::bin_dir()?)
+    }
+
+    /// Starts the `prismd` in this directory.
+    pub fn start_from(programs: &Path) -> Result<Self> {
         let mut shell = Shell::new()?;
-        let (client, pid) = shell.start_prismd("")?;
+        let (client, pid) = shell.start_prismd_from(programs, "")?;
         let (api, token) = shell.prismd_access()?;
         Ok(Self {
             client,

@@ -13,15 +13,32 @@ import prism  # noqa: E402  (the import is timed)
 if TYPE_CHECKING:
     import sqlite3
 
+RANDOM_TEXT = os.urandom(4096).hex()
+
+
+def unique_text(size: int) -> str:
+    """Return a new text, without the time that so many random bytes would add to the step."""
+    return f"{time.time_ns():016x}{RANDOM_TEXT[16:size]}"
+
 
 @prism.step
+def parking() -> None:
+    pass
+
+
+@prism.step(on_crash="retry")
 def empty() -> None:
     pass
 
 
-@prism.step
-def large_result() -> str:
-    return os.urandom(1024).hex()
+@prism.step(on_crash="retry")
+def result_2_kib() -> str:
+    return unique_text(2048)
+
+
+@prism.step(on_crash="retry")
+def result_8_kib() -> str:
+    return unique_text(8192)
 
 
 @functools.cache
@@ -33,13 +50,13 @@ def database() -> "sqlite3.Connection":
     return connection
 
 
-@prism.step
+@prism.step(on_crash="retry")
 def sqlite_row() -> None:
     database().execute("insert into rows values (?)", [time.time_ns()])
 
 
 def run_steps(kind: str, steps: int) -> list[int]:
-    step = sqlite_row if kind == "sqlite_row" else large_result if kind == "large_result" else empty
+    step = globals()[kind]
     times = [time.time_ns()]
     for _ in range(steps):
         step()

@@ -6,12 +6,12 @@ use anyhow::{Context, Result};
 use hyper::Request;
 use serde_json::{Value, json};
 
+use super::PEER_PROGRAMS;
 use super::http::JsonClient;
 use super::samples::ProcessGroups;
 use crate::procs;
 use crate::shell::Shell;
 
-const PROGRAMS: &str = "/opt/prism-test/restate/bin";
 /// The default addresses. They are always free in the benchmark's network namespace.
 const INGRESS: &str = "http://127.0.0.1:8080";
 const ADMIN: &str = "http://127.0.0.1:9070";
@@ -27,25 +27,17 @@ pub struct RestatePeer {
 }
 
 impl RestatePeer {
-    /// The reason why this host cannot run Restate, if there is one.
-    pub fn missing_requirement(shell: &Shell) -> Option<&'static str> {
-        if !Path::new(PROGRAMS).join("restate-server").exists() {
-            return Some("not installed; run `sudo scripts/setup-test-host --restate`");
-        }
-        shell
-            .time("unshare --net ip link set lo up")
-            .is_err()
-            .then_some("cannot create a network namespace; that needs root, unshare and ip")
+    pub fn is_installed() -> bool {
+        Path::new(PEER_PROGRAMS).join("restate-server").exists()
     }
 
-    /// Moves the caller to a new network namespace, and starts the server and one worker per CPU there.
+    /// Starts the server and one worker per CPU. The caller must be in a network namespace of its own.
     pub fn start(shell: &mut Shell) -> Result<Self> {
         let cpus = std::thread::available_parallelism()?.get();
-        shell.isolate_network()?;
         // On a small host, one partition per CPU is faster than the default of 24.
         shell.daemon(
             &format!(
-                "env DO_NOT_TRACK=1 RESTATE_LOG_FILTER=warn RESTATE_DEFAULT_NUM_PARTITIONS={cpus} {PROGRAMS}/restate-server \
+                "env DO_NOT_TRACK=1 RESTATE_LOG_FILTER=warn RESTATE_DEFAULT_NUM_PARTITIONS={cpus} {PEER_PROGRAMS}/restate-server \
                  --bind-ip 127.0.0.1 --advertised-host 127.0.0.1 --listen-mode tcp --base-dir restate-data"
             ),
             &format!("curl -f -m 5 {ADMIN}/health && curl -f -m 5 {INGRESS}/restate/health"),
@@ -61,7 +53,7 @@ impl RestatePeer {
             let port = FIRST_WORKER_PORT + worker;
             shell.daemon(
                 &format!(
-                    "env SERVICE=steps{worker} {PROGRAMS}/{ASGI_SERVER} --port {port} service:app"
+                    "env SERVICE=steps{worker} {PEER_PROGRAMS}/{ASGI_SERVER} --port {port} service:app"
                 ),
                 &format!("curl -f -m 5 --http2-prior-knowledge 127.0.0.1:{port}/health"),
             )?;

@@ -6,19 +6,29 @@ from typing import Any
 
 import restate
 
+RANDOM_TEXT = os.urandom(4096).hex()
 service = restate.Service(os.environ["SERVICE"])
+
+
+def unique_text(size: int) -> str:
+    """Return a new text, without the time that so many random bytes would add to the step."""
+    return f"{time.time_ns():016x}{RANDOM_TEXT[16:size]}"
 
 
 async def empty() -> None:
     """A coroutine, because the SDK would move a plain function to another thread."""
 
 
-async def large_result() -> str:
-    return os.urandom(1024).hex()
+async def result_2_kib() -> str:
+    return unique_text(2048)
+
+
+async def result_8_kib() -> str:
+    return unique_text(8192)
 
 
 async def run_steps(context: restate.Context, request: dict[str, Any]) -> list[int]:
-    step: Any = large_result if request["kind"] == "large_result" else empty
+    step = globals()[request["kind"]]
     times = [time.time_ns()]
     for _ in range(request["steps"]):
         await context.run_typed(request["kind"], step)

@@ -53,7 +53,11 @@ impl StepSamples {
         Some(())
     }
 
+    /// Returns `null` for a side that did not run.
     pub fn summary(mut self) -> Value {
+        if self.turn_rates.is_empty() {
+            return Value::Null;
+        }
         let steps = self.latencies.len() as u64;
         let tick_ms = 1000.0 / rustix::param::clock_ticks_per_second() as f64;
         let cpu: BTreeMap<&str, f64> = self

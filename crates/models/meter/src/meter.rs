@@ -250,7 +250,7 @@ impl Meter {
         if decision.is_limited && waited >= NOTED_WAIT && record.message.is_none() {
             let (seconds, tokens) = (waited.as_secs(), decision.reserved.tokens);
             record.message = Some(format!(
-                "it waited {seconds} s for a limit, and reserved {tokens} tokens; a lower `max_tokens` lets more calls run at once"
+                "it waited {seconds} s for a limit or for prismd, and reserved {tokens} tokens; under a limit, a lower `max_tokens` lets more calls run at once"
             ));
         }
         let capture = api.keeps_bodies.then(|| Capture::of(&body.data));

@@ -5,8 +5,8 @@ use prism_types::{AgentId, JobId, Reason, TimeMs};
 use super::{Draft, Result, reject};
 use crate::limits::FINISH_WRITES_MAX;
 use crate::{
-    AgentPhase, AgentReason, CommandReply, FinishStep, JobWant, Payload, RecordKey, StepError,
-    StepRecord, StepResult, StepState, StepWait,
+    AgentPhase, AgentReason, CommandReply, FinishStep, JobWant, OnCrash, Payload, RecordKey,
+    StepError, StepRecord, StepResult, StepState, StepWait,
 };
 
 pub(super) type Outcome<T = StepResult> = std::result::Result<T, StepError>;
@@ -68,6 +68,16 @@ impl Draft<'_> {
             self.commit_writes(id, finish)?;
         }
         match outcome {
+            // The error is probably a held model call's timeout. Prism's own pause must not repeat an effect.
+            Err(error)
+                if finish.retry
+                    && !too_large
+                    && step.on_crash == OnCrash::Park
+                    && self.awaits_model_limit(id) =>
+            {
+                step.used_attempts = step.max_attempts;
+                self.fail_attempt(&mut step, error, None);
+            }
             Err(error) if finish.retry && !too_large => {
                 self.retry_later(&mut step, error);
                 self.delay_retry(&mut step, finish.retry_after);

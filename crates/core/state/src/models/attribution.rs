@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use prism_agents::{AgentChange, AgentRecord, Record, RecordKey};
 use prism_types::{AgentId, Id, InstanceId, JobId, Name, NodeId, RolloutPhase, TimeMs};
 
-use super::record::{MeterOwner, ModelAttribution};
+use super::record::{BudgetOverride, MeterOwner, ModelAttribution};
 use crate::{
     AgentStateChange, Change, InstanceChange, InstanceRecord, Job, JobChange, ModelChange, Parent,
     State, WorkKind, WorkloadRecord, WorkloadRecordChange,
@@ -190,12 +190,16 @@ impl State {
             || (is_replaced && new.rollout.failure.is_none())
     }
 
-    /// Removes an override that a change of the spec has ended. Otherwise it would apply again if
-    /// the spec returned to its earlier budget.
+    /// Removes the overridden limits that a change of the spec has ended. Otherwise they would apply
+    /// again if the spec returned to its earlier budget.
     fn remove_outdated_budget(&self, work: Id, out: &mut Vec<Change>) {
-        let changed = self.models.budgets.get(&work);
-        if changed.is_some_and(|it| it.replaces != self.spec_model_budget(work)) {
-            out.push(ModelChange::Budget(work, None).into());
+        let Some(changed) = self.models.budgets.get(&work) else {
+            return;
+        };
+        let of_spec = self.spec_model_budget(work);
+        if changed.replaces != of_spec {
+            let kept = BudgetOverride::of(changed.over(of_spec), of_spec);
+            out.push(ModelChange::Budget(work, kept.map(Box::new)).into());
         }
     }
 

@@ -19,7 +19,7 @@ const MODEL_NAME_BYTES_MAX: usize = 200;
 /// A command on metered model calls.
 #[derive(Clone, Debug)]
 pub enum ModelCommand {
-    /// Replaces the budget of a job, sandbox, workload or agent, until its spec's budget changes.
+    /// Replaces the budget of a job, sandbox, workload or agent, until its spec changes the same limits.
     SetBudget {
         /// The work.
         work: Id,
@@ -101,7 +101,7 @@ fn check_work(d: &ChangeBuilder<'_>, work: Id) -> Result<(), Rejection> {
 fn set_budget(d: &mut ChangeBuilder<'_>, work: Id, budget: ModelBudget) -> Result<(), Rejection> {
     check_work(d, work)?;
     let replaces = d.state.spec_model_budget(work);
-    let new = (budget != replaces).then_some(BudgetOverride { budget, replaces });
+    let new = BudgetOverride::of(budget, replaces);
     if d.state.models.budgets.get(&work) != new.as_ref() {
         d.push(ModelChange::Budget(work, new.map(Box::new)));
     }

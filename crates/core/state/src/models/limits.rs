@@ -72,9 +72,7 @@ impl State {
     pub fn model_budget(&self, work: Id) -> ModelBudget {
         let of_spec = self.spec_model_budget(work);
         let changed = self.models.budgets.get(&work);
-        changed
-            .filter(|it| it.replaces == of_spec)
-            .map_or(of_spec, |it| it.budget)
+        changed.map_or(of_spec, |it| it.over(of_spec))
     }
 
     /// Whether a later change has replaced the budget in the work's spec.

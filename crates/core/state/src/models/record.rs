@@ -85,6 +85,30 @@ pub struct BudgetOverride {
     pub(super) replaces: ModelBudget,
 }
 
+impl BudgetOverride {
+    /// Returns `None` if the spec has this budget anyway.
+    pub(super) fn of(budget: ModelBudget, replaces: ModelBudget) -> Option<Self> {
+        (budget != replaces).then_some(Self { budget, replaces })
+    }
+
+    /// The budget in force. Each limit is overridden until the spec changes that limit.
+    pub(super) fn over(self, spec: ModelBudget) -> ModelBudget {
+        fn limit<T: PartialEq>(own: T, replaced: T, of_spec: T) -> T {
+            if replaced == of_spec { own } else { of_spec }
+        }
+        let (own, replaced) = (self.budget, self.replaces);
+        ModelBudget {
+            cost: limit(own.cost, replaced.cost, spec.cost),
+            tokens: limit(own.tokens, replaced.tokens, spec.tokens),
+            calls_per_minute: limit(
+                own.calls_per_minute,
+                replaced.calls_per_minute,
+                spec.calls_per_minute,
+            ),
+        }
+    }
+}
+
 /// A node's latest report of one meter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MeterReport {

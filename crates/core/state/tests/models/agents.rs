@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use prism_agents::{
-    AgentCommand, AgentReason, AgentRecord, AgentState, BeginStep, Caller, NewChild, NewMessage,
-    OnCrash, Payload, ProgramCall, StepAction, StepState, Upgrade,
+    AgentCommand, AgentReason, AgentRecord, AgentState, BeginStep, Caller, FinishStep, NewChild,
+    NewMessage, OnCrash, Payload, ProgramCall, StepAction, StepError, StepState, Upgrade,
 };
 use prism_spec::{AgentProgram, SecretUse};
 use prism_types::model::RefusalCause::BudgetSpent;
@@ -217,6 +217,46 @@ fn a_step_that_would_park_keeps_its_process_until_a_pause_by_request() {
     assert!(left(w).0 > 23 * 3_600_000);
     w.ok(table(AgentCommand::Pause(id)));
     assert!(left(w) <= agent(w, id).grace);
+}
+
+#[test]
+fn an_override_outlasts_a_change_of_another_limit() {
+    let (mut leader, id, _) = with_agent(tokens(100));
+    let (work, budget) = (id.0, tokens(5));
+    leader.w.ok(ModelCommand::SetBudget { work, budget });
+    let with_rate = |budget| ModelBudget {
+        calls_per_minute: Some(9),
+        ..budget
+    };
+    deploy(&mut leader.w, with_rate(tokens(100)));
+    assert_eq!(leader.w.state.model_budget(work), with_rate(tokens(5)));
+}
+
+#[test]
+fn a_step_that_would_park_is_not_repeated_after_it_fails_in_the_pause() {
+    let (mut leader, id, mut meter) = with_agent(tokens(0));
+    let (caller, mut step) = step(&leader.w, id, StepAction::Local);
+    (step.on_crash, step.max_attempts) = (OnCrash::Park, 3);
+    let call = ProgramCall::Begin(Box::new(step));
+    leader.w.ok(table(AgentCommand::Program(caller, call)));
+    waits(leader.call(&mut meter, 1), BudgetSpent);
+    let finish = FinishStep {
+        name: "step".into(),
+        attempt: None,
+        effect_key: None,
+        outcome: Err(StepError::new(prism_types::Reason::StepFailed, "timed out")),
+        retry: true,
+        retry_after: prism_types::Millis(0),
+        usage: Default::default(),
+        set: Vec::new(),
+        send: Vec::new(),
+        directory: None,
+    };
+    let call = ProgramCall::Finish(Box::new(finish));
+    leader.w.ok(table(AgentCommand::Program(caller, call)));
+    let step = leader.w.state.agents().step(id, "step").unwrap();
+    assert_eq!(step.state, StepState::Failed);
+    assert_eq!(agent(&leader.w, id).state(), AgentState::Parked);
 }
 
 #[test]

@@ -6,7 +6,7 @@ use std::io;
 use prism_meter_hub::RunUsage;
 use prism_protocol::TaskOutcome;
 use prism_types::model::ModelSpend;
-use prism_types::{MessageMarker, Reason, RunNote};
+use prism_types::{ExitStatus, MessageMarker, Reason, RunNote};
 use serde_json::{Map, Value};
 
 use super::{RESULT_MAX, beam};
@@ -56,11 +56,12 @@ pub fn add_model_usage(
     }
     let spent = usage.spent;
     if let Some(why) = usage.shortfall {
-        // A partial cost would rank the beam as the cheapest.
+        // A partial cost would rank the beam as the cheapest. Only a failed beam can run again.
         if expected.has_metered_objective() && report.failure().is_none() {
             let why = why.replace(char::is_control, " ");
+            report.exit = ExitStatus::Code(1);
             report.add_detail(&format!(
-                "it has no {COST_FIELD} or {TOKENS_FIELD}, because {why}"
+                "the program exited with status 0, but it has no {COST_FIELD} or {TOKENS_FIELD}, because {why}"
             ));
         }
         let printed = outcome.result.as_deref().and_then(without_totals);

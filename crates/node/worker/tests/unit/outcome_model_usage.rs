@@ -72,11 +72,12 @@ fn a_beam_with_an_unpriced_call_has_no_cost() {
 }
 
 #[test]
-fn a_beam_that_lacks_answers_has_no_totals() {
+fn a_beam_that_lacks_answers_fails_without_totals() {
     let (mut outcome, mut usage) = (exited(0, Some(r#"{"model_usd":0,"v":1}"#)), usage(0));
     usage.shortfall = Some("the budget is spent".to_owned());
     add_model_usage(&mut outcome, Ok(usage), &beam());
     assert_eq!(outcome.result.unwrap(), r#"{"v":1}"#);
+    assert!(outcome.report.failure().is_some());
     assert!(outcome.report.detail.ends_with("the budget is spent"));
 }
 

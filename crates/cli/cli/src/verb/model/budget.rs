@@ -59,7 +59,7 @@ Examples:
   prismctl model budget job/label --accept-unmetered
 
 Omitted limits are unchanged. A change overrides the spec's `model_budget`
-until that changes. A workload's budget renews each month in UTC.")]
+until that changes the same limit. A workload's budget renews each UTC month.")]
 pub struct ModelBudgetArgs {
     /// Name or ID; KIND/NAME selects a kind, and STACK/SERVICE a service
     #[arg(value_name = "NAME", value_parser = workload_name)]

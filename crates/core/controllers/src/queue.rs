@@ -17,6 +17,11 @@ const AGENT_VISITS: usize = 16;
 /// many. Visits then take a fixed share of the leader's time, however often instances report.
 const INSTANCES_PER_MILLISECOND: usize = 100;
 
+/// A burst of reports stretches that wait by one interval for each this many changes since the
+/// previous visit, up to [`STRETCH_MAX`] intervals. A rollout that takes one step at a time keeps its pace.
+const CHANGES_PER_STRETCH: u64 = 8;
+const STRETCH_MAX: u64 = 8;
+
 /// The rate limit of a large parent.
 #[derive(Clone, Copy, Debug, Default)]
 struct VisitPace {
@@ -24,6 +29,8 @@ struct VisitPace {
     not_before: TimeMs,
     /// Whether a change has already scheduled the next visit.
     is_scheduled: bool,
+    /// The changes since the previous visit.
+    changes: u64,
 }
 
 /// A first-in, first-out queue of parents without duplicates, with one timer per parent.
@@ -158,7 +165,9 @@ impl ReconcileQueue {
             self.queued.remove(parent);
             self.cancel_timer(*parent);
             if let Some(pace) = self.paces.get_mut(parent) {
-                pace.not_before = now.after(pace.interval);
+                let changes = std::mem::take(&mut pace.changes);
+                let stretch = (changes / CHANGES_PER_STRETCH).clamp(1, STRETCH_MAX);
+                pace.not_before = now.after(Millis(pace.interval.0 * stretch));
                 pace.is_scheduled = false;
             }
         }
@@ -249,6 +258,9 @@ impl ReconcileQueue {
 
     fn push_changed(&mut self, state: &State, id: WorkloadId) {
         let parent = ParentId::Workload(id);
+        if let Some(pace) = self.paces.get_mut(&parent) {
+            pace.changes += 1;
+        }
         if self.queued.contains(&parent)
             || self
                 .paces

@@ -1,6 +1,7 @@
 //! Tests which objects the reconcile queue returns, and when.
 
 use prism_controllers::{ParentId, ReconcileQueue};
+use prism_state::{Change, InstanceChange};
 use prism_types::{Id, TimeMs, WorkloadId};
 
 use crate::cluster::*;
@@ -56,4 +57,29 @@ fn reconciling_a_large_workload_is_rate_limited() {
     cluster.apply(spec("a", 1_002));
     assert!(cluster.queue.take_due(cluster.now, 8).is_empty());
     assert_eq!(cluster.queue.take_due(cluster.now.stepped(10), 8), [FIRST]);
+}
+
+/// The visits while all replicas report a change, five milliseconds apart. Each visit reads every replica.
+fn visits_in_burst(replicas: u32) -> u32 {
+    let mut cluster = TestCluster::new(&[]);
+    cluster.apply(spec("a", replicas));
+    for _ in 0..10 {
+        cluster.now = cluster.now.stepped(1_000);
+        cluster.reconcile();
+    }
+    assert_eq!(cluster.state.instances().count(), replicas as usize);
+    let mut visits = 0;
+    for instance in cluster.state.instances() {
+        let change = Change::Instance(InstanceChange::Put(instance.clone()));
+        cluster.now = cluster.now.stepped(5);
+        cluster.queue.observe(&cluster.state, &[change]);
+        visits += cluster.queue.take_due(cluster.now, 8).len() as u32;
+    }
+    visits
+}
+
+#[test]
+fn a_burst_of_reports_costs_each_replica_no_more_in_a_larger_workload() {
+    let [small, large] = [1_000, 10_000].map(visits_in_burst);
+    assert!(large * 2 < small, "{small} and {large}");
 }

@@ -18,6 +18,8 @@ pub(crate) struct HealthMonitor {
     pub(crate) due: BootMs,
     /// Token of the probe in flight: the time at which it started.
     in_flight: Option<u64>,
+    /// A port has opened since the probe in flight started.
+    is_outdated: bool,
     startup_steps: u32,
     start_period_end: BootMs,
     /// Earlier failures are not counted. At most one counts per interval, so that startup probes
@@ -33,6 +35,7 @@ impl HealthMonitor {
         Self {
             due: now.after(STARTUP_BACKOFF.delay_ms(0)),
             in_flight: None,
+            is_outdated: false,
             startup_steps: 0,
             count_from: now.after(start_period.max(check.interval)),
             start_period_end: now.after(start_period),
@@ -100,9 +103,21 @@ impl HealthMonitor {
         }
     }
 
+    /// Probes now, or right after the probe in flight, and restarts the startup backoff.
+    pub(crate) fn expedite(&mut self, now: BootMs) {
+        self.startup_steps = 0;
+        match self.in_flight {
+            Some(_) => self.is_outdated = true,
+            // A token is the probe's start time, and names its exec, so no two probes may share one.
+            None => self.due = self.due.min(now.after(Millis(1))),
+        }
+    }
+
     fn schedule(&mut self, health: Health, now: BootMs) {
         self.startup_steps = self.startup_steps.saturating_add(1);
+        let is_outdated = std::mem::take(&mut self.is_outdated);
         self.due = match (health, self.check.start_interval) {
+            (Health::Starting, _) if is_outdated => now.after(Millis(1)),
             (Health::Starting, Some(interval)) if now < self.start_period_end => {
                 now.after(interval).min(self.start_period_end)
             }

@@ -144,6 +144,9 @@ pub enum Input {
         /// The result.
         scan: PortScan,
     },
+    /// The current run has opened a port. If it is not ready yet, its port scan and health probe
+    /// run at once.
+    Listening(InstanceId),
     /// The `network` rules blocked these destinations. Some may be known already.
     Blocked(InstanceId, Vec<String>),
     /// The current run has lost its link to the service network. Restarts a workload's instance

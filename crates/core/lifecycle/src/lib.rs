@@ -55,6 +55,7 @@ mod manager;
 mod pages;
 mod ports;
 mod record;
+mod waking;
 
 pub use effect::{Effect, StartRequest};
 pub use input::{Input, InventoryEntry, NodeTime, ObservedRun};

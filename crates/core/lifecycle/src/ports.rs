@@ -28,6 +28,8 @@ pub(crate) struct PortMonitor {
     pub(crate) due: BootMs,
     /// Token of the scan in flight: the time at which it started.
     in_flight: Option<u64>,
+    /// A port has opened since the scan in flight started.
+    is_outdated: bool,
     started: BootMs,
     /// Whether a scan of this run has succeeded. An older daemon may have started the run.
     has_result: bool,
@@ -45,6 +47,7 @@ impl PortMonitor {
         (is_reachable || record.port_check.is_some()).then(|| Self {
             due: now.after(delay(record, Millis(0))),
             in_flight: None,
+            is_outdated: false,
             started: BootMs(now.0.saturating_sub(age.0)),
             has_result: record.ports.is_some(),
             pages_since: None,
@@ -105,6 +108,17 @@ impl PortMonitor {
         });
         if is_found {
             self.request_pending_pages(record, now);
+        }
+        if std::mem::take(&mut self.is_outdated) && record.awaits_ports() {
+            self.due = now.after(Millis(1));
+        }
+    }
+
+    /// Scans now, or right after the scan in flight.
+    pub(crate) fn expedite(&mut self, now: BootMs) {
+        match self.in_flight {
+            Some(_) => self.is_outdated = true,
+            None => self.due = self.due.min(now),
         }
     }
 

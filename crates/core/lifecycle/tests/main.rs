@@ -20,3 +20,4 @@ mod recovery;
 mod restarts;
 mod sessions;
 mod slow_starts;
+mod waking;

@@ -126,7 +126,7 @@ impl ServiceTable {
     }
 
     /// The endpoints of all services.
-    pub fn all_endpoints(&self) -> impl Iterator<Item = &ServiceEndpoint> {
+    pub fn all_endpoints(&self) -> impl ExactSizeIterator<Item = &ServiceEndpoint> {
         self.endpoints.values()
     }
 

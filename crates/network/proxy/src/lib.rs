@@ -14,6 +14,7 @@ mod members;
 mod process;
 mod protocol;
 mod remote;
+mod save_signal;
 mod sockets;
 mod tcp;
 #[cfg(test)]

@@ -25,6 +25,8 @@ use tokio::sync::Notify;
 pub(crate) use drain::REQUEST_DRAIN;
 pub(crate) use endpoint::{EndpointHandle, StreamUse};
 pub(crate) use load::RequestGuard;
+#[cfg(test)]
+pub(crate) use pools::POOL_WRITES;
 pub(crate) use stream::{StreamTransport, UpstreamStream};
 pub(crate) use traffic::{ConnectionMeter, RequestTimer};
 

@@ -6,20 +6,19 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-use futures::stream::{FuturesUnordered, StreamExt};
 use parking_lot::Mutex;
-use prism_driver::{DriverError, Usage};
+use prism_driver::Usage;
 use prism_fs::{AtomicWrite, Durability};
 use prism_lifecycle::{Input, ObservedRun, SavedInstance};
 use prism_protocol::NodeError;
 use prism_spec::KindSpec;
 use prism_types::metering::{MeterReading, MeteredRun};
-use prism_types::{InstanceId, InstancePhase, TimeMs};
+use prism_types::{InstanceId, TimeMs};
 
+use crate::instances::usage::{UsageReading, UsageSource, read_usages, running_since};
 use crate::session::{WorkerShared, now};
 
 const READ_WAIT: Duration = Duration::from_secs(2);
-const READ_CONCURRENCY: usize = 8;
 /// Limits the readings that wait for a leader.
 const RETAINED_MAX: usize = 8_192;
 /// Exits within this time share one write.
@@ -125,20 +124,29 @@ fn live_reading(run: MeteredRun, started: TimeMs, usage: Usage) -> MeterReading 
     }
 }
 
-async fn read_instance(shared: &WorkerShared, id: InstanceId) -> Option<MeterReading> {
-    let record = shared.table.get(id)?;
-    let started = running_since(&record)?;
-    let driver = shared.drivers.ready(record.spec.kind.name()).ok()?;
-    let usage = match driver.usage(id).await {
-        // GPU time needs only the duration.
-        Err(DriverError::Unsupported(_)) => Usage::default(),
-        result => result.ok()?,
-    };
-    Some(live_reading(
-        MeteredRun::Instance { id, started },
-        started,
-        usage,
-    ))
+/// Reads instances in order until the time runs out.
+async fn read_instances(
+    shared: &WorkerShared,
+    ids: impl Iterator<Item = InstanceId>,
+) -> Vec<MeterReading> {
+    let mut readings = Vec::new();
+    let sources = ids.filter_map(|id| UsageSource::find(shared, id));
+    read_usages(sources, READ_WAIT, |source, reading| {
+        let usage = match reading {
+            UsageReading::Measured(usage) => usage,
+            // GPU time needs only the duration.
+            UsageReading::Unsupported => Usage::default(),
+            UsageReading::Failed => return,
+        };
+        let (id, started) = (source.id, source.started);
+        readings.push(live_reading(
+            MeteredRun::Instance { id, started },
+            started,
+            usage,
+        ));
+    })
+    .await;
+    readings
 }
 
 /// Docker and libvirt discard a run's counters when it exits.
@@ -194,18 +202,12 @@ async fn follow(shared: Weak<WorkerShared>, id: InstanceId, started: TimeMs) {
     }
 }
 
-fn running_since(record: &SavedInstance) -> Option<TimeMs> {
-    match record.status()?.phase {
-        InstancePhase::Running { since } => Some(since),
-        _ => None,
-    }
-}
-
 /// Keeps the current counters of a run whose exit report will lack them.
 pub(crate) async fn retain_counters(shared: &WorkerShared, record: &SavedInstance) {
     if discards_counters(record)
-        && let Ok(Some(reading)) =
-            tokio::time::timeout(READ_WAIT, read_instance(shared, record.id)).await
+        && let Some(reading) = read_instances(shared, std::iter::once(record.id))
+            .await
+            .pop()
     {
         shared.run_meter.retain(reading);
     }
@@ -242,22 +244,12 @@ pub(crate) async fn read_all(shared: &Arc<WorkerShared>) -> Result<Vec<MeterRead
     let mut readings = prism_spawn::blocking(move || read_tasks(&owned))
         .await
         .unwrap_or_default();
-    let (meter, deadline) = (&shared.run_meter, tokio::time::Instant::now() + READ_WAIT);
+    let meter = &shared.run_meter;
     let running = shared.table.select(|it| it.is_running().then_some(it.id));
-    let (mut ids, mut reads) = (
-        resume_at(running, &meter.next_instance),
-        FuturesUnordered::new(),
-    );
-    loop {
-        for id in ids.by_ref().take(READ_CONCURRENCY - reads.len()) {
-            meter.next_instance.fetch_add(1, Ordering::Relaxed);
-            reads.push(read_instance(shared, id));
-        }
-        match tokio::time::timeout_at(deadline, reads.next()).await {
-            Ok(Some(reading)) => readings.extend(reading),
-            Ok(None) | Err(_) => break,
-        }
-    }
+    let ids = resume_at(running, &meter.next_instance).inspect(|_| {
+        meter.next_instance.fetch_add(1, Ordering::Relaxed);
+    });
+    readings.extend(read_instances(shared, ids).await);
     readings.extend(meter.final_readings());
     Ok(readings)
 }

@@ -6,7 +6,7 @@ use std::sync::{Mutex, MutexGuard};
 
 use prism_driver::{
     Driver, DriverError, DriverEvent, DriverFuture, EventSink, Fingerprint, InventoryEntry,
-    ObservedRun, StagedInstance, Usage,
+    ObservedRun, StagedInstance, Usage, UsageFacet,
 };
 use prism_spec::{ImageRef, InstanceSpec};
 use prism_types::{ImageConfig, InstanceId, Millis, ResolvedImage, TimeMs};
@@ -16,6 +16,8 @@ pub struct EngineState {
     pub is_down: bool,
     pub pulls_fail: bool,
     pub lookups: u64,
+    /// The size of each batch whose usage was read.
+    pub usage_batches: Vec<usize>,
     pub runs: BTreeMap<InstanceId, ObservedRun>,
     pub prepared: Vec<StagedInstance>,
     pub retained: BTreeSet<String>,
@@ -147,11 +149,22 @@ impl Driver for RecordingDriver {
         self.call(|_| ())
     }
 
+    fn batched_usage(&self) -> Option<&dyn UsageFacet> {
+        Some(self)
+    }
+
     fn usage(&self, _: InstanceId) -> DriverFuture<'_, Usage> {
         self.call(|_| Usage::default())
     }
 
     fn connect(&self, _: InstanceId, _: u16) -> DriverFuture<'_, OwnedFd> {
         Box::pin(async { Err(DriverError::NotFound("the port is closed".into())) })
+    }
+}
+
+impl UsageFacet for RecordingDriver {
+    fn usages(&self, ids: &[InstanceId]) -> Vec<Option<Usage>> {
+        self.state().usage_batches.push(ids.len());
+        vec![Some(Usage::default()); ids.len()]
     }
 }

@@ -5,7 +5,7 @@ use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use prism_runtime::{Entry, OpenedChannel, SnapshotSize};
+use prism_runtime::{Entry, OpenedChannel, SnapshotSize, Usage};
 use prism_spec::{ImageRef, InstanceSpec};
 use prism_types::agent::LayerListing;
 use prism_types::{BootMs, DiskSnapshot, Endpoint, InstanceId, Millis, Name};
@@ -248,4 +248,10 @@ pub trait DiskSnapshotFacet: Send + Sync {
 
     /// Deletes a snapshot; `NotFound` for an unknown name.
     fn remove(&self, id: InstanceId, name: &Name) -> DriverResult<()>;
+}
+
+/// Reads the resource usage of many runs in one call.
+pub trait UsageFacet: Send + Sync {
+    /// The usage of each instance, or `None` for one that is not running. Blocking.
+    fn usages(&self, ids: &[InstanceId]) -> Vec<Option<Usage>>;
 }

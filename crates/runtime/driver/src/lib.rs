@@ -28,7 +28,7 @@ pub use disk_copies::{CopyKind, DiskCopy, DiskCopyFacet};
 pub use event::{DriverEvent, EventSink};
 pub use facets::{
     AgentFacet, ConsoleFacet, DiskSnapshotFacet, ExecCommand, ExecFacet, FilesFacet, FreezeFacet,
-    PauseFacet, SnapshotFacet,
+    PauseFacet, SnapshotFacet, UsageFacet,
 };
 pub use listeners::{host_ports, parse_listeners, process_listeners};
 pub use prism_lifecycle::{InventoryEntry, ObservedRun};
@@ -148,6 +148,11 @@ pub trait Driver: Debug + Send + Sync + 'static {
 
     /// The run's resource usage, or `NotFound` if the instance is not running.
     fn usage(&self, id: InstanceId) -> DriverFuture<'_, Usage>;
+
+    /// Reads the usage of many runs in one call, if the driver can.
+    fn batched_usage(&self) -> Option<&dyn UsageFacet> {
+        None
+    }
 
     /// Returns a non-blocking stream socket connected to a TCP port inside the instance. Fails with
     /// `NotFound` if the port is closed or the instance is not running.

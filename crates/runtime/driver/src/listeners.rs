@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs::File;
-use std::io::{BufRead, BufReader};
+use std::io::{self, BufRead, BufReader, Read};
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 
@@ -18,15 +18,44 @@ const LISTENERS_MAX: usize = 4_096;
 /// # Errors
 /// `Unavailable` if the process has exited or is hidden.
 pub fn process_listeners(process: &Path) -> DriverResult<Vec<SocketAddr>> {
-    let read = |name: &str| {
-        File::open(process.join(name)).map(|file| parse_listeners(BufReader::new(file)))
-    };
-    let mut found = read("net/tcp").map_err(|e| {
-        DriverError::Unavailable(format!("cannot list the instance's sockets: {e}"))
-    })?;
-    // A kernel without IPv6 has no such table.
-    found.extend(read("net/tcp6").unwrap_or_default());
+    let mut found = Vec::new();
+    // Reading a table walks the whole host's connection hash for milliseconds, even if it is empty.
+    if !is_unused(process, "net/sockstat", "TCP: inuse 0") {
+        found = read_table(process, "net/tcp").map_err(|e| {
+            DriverError::Unavailable(format!("cannot list the instance's sockets: {e}"))
+        })?;
+    }
+    if !is_unused(process, "net/sockstat6", "TCP6: inuse 0") {
+        // A kernel without IPv6 has no such table.
+        found.extend(read_table(process, "net/tcp6").unwrap_or_default());
+    }
     Ok(found)
+}
+
+/// Whether the namespace's socket counters have a line that starts with `zero`.
+fn is_unused(process: &Path, counters: &str, zero: &str) -> bool {
+    let text = std::fs::read_to_string(process.join(counters)).unwrap_or_default();
+    text.lines().any(|line| line.starts_with(zero))
+}
+
+fn read_table(process: &Path, name: &str) -> io::Result<Vec<SocketAddr>> {
+    let table = TableReader(Some(File::open(process.join(name))?));
+    Ok(parse_listeners(BufReader::new(table)))
+}
+
+/// Ends a socket table after a short read, because asking for the end would repeat the kernel's walk.
+struct TableReader<R>(Option<R>);
+
+impl<R: Read> Read for TableReader<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        // While more rows follow, the kernel returns nearly a page.
+        const SHORT_READ: usize = 2_048;
+        let count = self.0.as_mut().map_or(Ok(0), |file| file.read(buffer))?;
+        if count < buffer.len().min(SHORT_READ) {
+            self.0 = None;
+        }
+        Ok(count)
+    }
 }
 
 /// The TCP and UDP ports on which programs listen in the caller's network namespace. Blocking.
@@ -38,7 +67,8 @@ pub fn host_ports() -> BTreeSet<u16> {
         rows.map_while(Result::ok)
             .filter_map(|row| parse_row(&row, UNCONNECTED_STATE))
     });
-    let tcp = process_listeners(own).unwrap_or_default();
+    let tcp = ["net/tcp", "net/tcp6"].map(|name| read_table(own, name).unwrap_or_default());
+    let tcp = tcp.into_iter().flatten();
     udp.chain(tcp).map(|address| address.port()).collect()
 }
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use prism_driver::{
     AgentFacet, DiskSource, Driver, DriverError, DriverFuture, DriverResult, EventSink, ExecFacet,
     FilesFacet, Fingerprint, FreezeFacet, InventoryEntry, ObservedRun, OpenedChannel, PauseFacet,
-    SnapshotFacet, StagedInstance, Usage,
+    SnapshotFacet, StagedInstance, Usage, UsageFacet,
 };
 use prism_spec::{ContainerSpec, ImageRef, InstanceSpec, ProcessSpec};
 use prism_types::{Endpoint, InstanceId, Millis, RunId, driver_feature};
@@ -143,9 +143,13 @@ impl Driver for NativeDriver {
         self.blocking(move |host| host.runtime.usage(&RunId::sandbox(id)))
     }
 
+    fn batched_usage(&self) -> Option<&dyn UsageFacet> {
+        Some(&*self.host)
+    }
+
     fn listeners(&self, id: InstanceId) -> DriverFuture<'_, Vec<SocketAddr>> {
         self.blocking(move |host| {
-            let root = host.runtime.root(&RunId::sandbox(id))?;
+            let root = host.runtime.root_to_inspect(&RunId::sandbox(id))?;
             prism_driver::process_listeners(root.parent().unwrap_or(&root))
         })
     }
@@ -180,5 +184,12 @@ impl Driver for NativeDriver {
 
     fn snapshots(&self) -> Option<&dyn SnapshotFacet> {
         Some(&*self.host)
+    }
+}
+
+impl UsageFacet for NativeHost {
+    fn usages(&self, ids: &[InstanceId]) -> Vec<Option<Usage>> {
+        let runs = Vec::from_iter(ids.iter().copied().map(RunId::sandbox));
+        self.runtime.usages(&runs)
     }
 }

@@ -600,11 +600,24 @@ pub trait Runtime: Send + Sync + 'static {
     /// `NotFound` if the run is not active.
     fn usage(&self, id: &RunId) -> Result<Usage, RuntimeError>;
 
+    /// Returns the usage of each run, or `None` for one that cannot be read.
+    fn usages(&self, ids: &[RunId]) -> Vec<Option<Usage>> {
+        Vec::from_iter(ids.iter().map(|id| self.usage(id).ok()))
+    }
+
     /// Returns the host path of a sandbox's root (`/proc/<pid>/root`).
     ///
     /// # Errors
     /// `NotFound` if the sandbox is not running; `Unsupported` for an unsandboxed workload.
     fn root(&self, id: &RunId) -> Result<PathBuf, RuntimeError>;
+
+    /// Like [`Self::root`], for a caller that neither writes files nor enters the sandbox.
+    ///
+    /// # Errors
+    /// As for [`Self::root`].
+    fn root_to_inspect(&self, id: &RunId) -> Result<PathBuf, RuntimeError> {
+        self.root(id)
+    }
 
     /// Whether workloads work as [`Launch::is_instance`] describes. A supervisor adopted from an older
     /// release runs them as tasks: it overwrites their logs and does not keep their files durable.

@@ -74,6 +74,10 @@ pub enum SupervisorQuery {
     /// Pause (`true`) or resume a run. Unlike a freeze, a pause survives a thaw and the daemon's
     /// exit. Since version 5.
     Hold(RunId, bool),
+    /// Get the resource usage of many runs. Needs `format_5` in [`Reply::Hello`].
+    Usages(Vec<RunId>),
+    /// As `FirstProcess`, for a caller that only reads `/proc`. Needs `format_5` in [`Reply::Hello`].
+    InspectFirstProcess(RunId),
 }
 
 /// The response to a [`SupervisorQuery`].
@@ -91,6 +95,8 @@ pub enum QueryResponse {
     Capabilities(Vec<Capability>),
     /// Whether the run is frozen, or was until the thaw.
     Frozen(bool),
+    /// The resource usage of each run, or `None` for one that is not running.
+    Usages(Vec<Option<Usage>>),
 }
 
 /// A message from the supervisor to the daemon.

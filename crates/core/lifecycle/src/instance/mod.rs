@@ -8,7 +8,7 @@ mod orders;
 mod recovery;
 mod runs;
 
-use prism_types::{BootMs, DesiredState, InstanceStatus, Millis, TimeMs};
+use prism_types::{BootMs, DesiredState, Health, InstanceStatus, Millis, TimeMs};
 
 use crate::health::HealthMonitor;
 use crate::manager::SessionState;
@@ -133,6 +133,21 @@ impl ManagedInstance {
     pub(crate) fn on_ports_scanned(&mut self, token: u64, scan: PortScan, now: BootMs) {
         if let Some(monitor) = &mut self.port_monitor {
             monitor.on_result(&mut self.record, token, scan, now);
+        }
+    }
+
+    pub(crate) fn on_listening(&mut self, now: BootMs) {
+        if self.record.health != Health::Starting {
+            return;
+        }
+        if let Some(monitor) = &mut self.monitor {
+            monitor.expedite(now);
+        }
+        // Requests for pages keep their own pace, because each may write to the program's log.
+        if let Some(monitor) = &mut self.port_monitor
+            && self.record.awaits_ports()
+        {
+            monitor.expedite(now);
         }
     }
 

@@ -122,6 +122,7 @@ impl InstanceManager {
                     instance.on_ports_scanned(token, scan, now.boot)
                 });
             }
+            Input::Listening(id) => self.update(id, now, |it| it.on_listening(now.boot)),
             Input::PullFailed { id, error } => {
                 self.update(id, now, |instance| instance.on_pull_failed(error, now));
             }

@@ -172,9 +172,9 @@ pub(super) async fn save_tables(client: Arc<SharedClient>) {
     let mut runner = LoopRunner::on_node(ConditionKind::NodeMaintenance.of("service table"))
         .every(Duration::from_secs(30));
     loop {
-        client.table_changed.notified().await;
         // The delay keeps the sync away from the instance starts that follow an update.
-        sleep(SAVE_INTERVAL).await;
+        let count = || client.state().table.all_endpoints().len();
+        client.table_changed.until_due(SAVE_INTERVAL, count).await;
         if !has_dir && client.state().table.services().next().is_none() && !client.dir.exists() {
             continue;
         }
@@ -195,7 +195,7 @@ pub(super) async fn save_tables(client: Arc<SharedClient>) {
             has_dir = true;
         } else {
             runner.pause().await;
-            client.table_changed.notify_one();
+            client.table_changed.notify_urgent();
         }
     }
 }

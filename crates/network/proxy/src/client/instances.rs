@@ -1,5 +1,6 @@
 //! Asks the proxy about one local instance.
 
+use std::collections::HashSet;
 use std::net::Ipv4Addr;
 
 use prism_types::{InstanceId, PageAnswer, PageRequest, WorkloadId};
@@ -33,6 +34,11 @@ impl ProxyClient {
             CallReply::Page(answer) => Some(answer),
             _ => None,
         }
+    }
+
+    /// The instances that have [`Self::blocked_names`]. Lists one directory.
+    pub fn blocked_instances(&self) -> HashSet<InstanceId> {
+        blocked::list(&self.shared.dir)
     }
 
     /// The first outside names that an instance without network access looked up. Reads a small file.

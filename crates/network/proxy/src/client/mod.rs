@@ -12,7 +12,7 @@ use std::time::Duration;
 use parking_lot::{Mutex, MutexGuard};
 use prism_runtime::ServiceLink;
 use prism_services::{
-    EndpointState, ProxyReport, ServiceTable, TableUpdate, VisitorAnswer, VisitorQuery,
+    EndpointState, ProxyReport, ServiceTable, TableChange, TableUpdate, VisitorAnswer, VisitorQuery,
 };
 use prism_tunnel::TunnelCredentials;
 use prism_types::InstanceId;
@@ -21,6 +21,7 @@ use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 
 use crate::protocol::{CallReply, ProxyRequest, TRAFFIC_VERSION, frame};
+use crate::save_signal::SaveSignal;
 use crate::upstream::REQUEST_DRAIN;
 use crate::{MemberRegistration, ProxyError, ProxyLauncher, ProxySettings, blocking, files};
 use state::ClientState;
@@ -41,7 +42,7 @@ struct SharedClient {
     launcher: Option<ProxyLauncher>,
     state: Mutex<ClientState>,
     changed: Notify,
-    table_changed: Notify,
+    table_changed: SaveSignal,
     reports: watch::Sender<ProxyReport>,
     router_lost: watch::Sender<u64>,
 }
@@ -89,7 +90,7 @@ impl ProxyClient {
             launcher,
             state: Mutex::new(state),
             changed: Notify::new(),
-            table_changed: Notify::new(),
+            table_changed: SaveSignal::default(),
             reports: watch::Sender::default(),
             router_lost: watch::Sender::default(),
         });
@@ -117,13 +118,23 @@ impl ProxyClient {
 
     /// Applies changes from the leader.
     pub fn update(&self, update: TableUpdate) {
+        let is_routine = !update.reset
+            && update.changes.iter().all(|change| {
+                matches!(
+                    change,
+                    TableChange::Endpoint(_) | TableChange::RemoveEndpoint(_)
+                )
+            });
         self.change(|state| {
             state.has_live_table = true;
             state.table.apply(update.clone());
             state.send(&ProxyRequest::Table(update));
             state.replace_outdated_proxy();
         });
-        self.shared.table_changed.notify_one();
+        match is_routine {
+            true => self.shared.table_changed.notify_routine(),
+            false => self.shared.table_changed.notify_urgent(),
+        }
     }
 
     /// Reads the table. `read` must not call this client.

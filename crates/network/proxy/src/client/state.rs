@@ -110,10 +110,10 @@ impl ClientState {
     }
 
     pub fn set_local(&mut self, instance: InstanceId, state: EndpointState) {
-        self.local.insert(instance, state);
+        let is_new = self.local.insert(instance, state).is_none();
         self.send(&ProxyRequest::LocalState { instance, state });
         // Instances that never were members are not unregistered.
-        if self.local.len().is_multiple_of(1024) {
+        if is_new && self.local.len().is_multiple_of(1024) {
             let members: HashSet<_> = self
                 .members
                 .values()

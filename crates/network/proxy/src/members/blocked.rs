@@ -1,6 +1,7 @@
 //! Keeps the outside names that an instance without network access looked up. They are in a file,
 //! so that the daemon can read them without a call when the instance exits.
 
+use std::collections::HashSet;
 use std::fs;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -17,6 +18,17 @@ fn path(dir: &Path, instance: InstanceId) -> PathBuf {
 pub(crate) fn read(dir: &Path, instance: InstanceId) -> Vec<String> {
     let text = fs::read_to_string(path(dir, instance)).unwrap_or_default();
     Vec::from_iter(text.lines().map(str::to_owned))
+}
+
+/// The instances that have any name recorded.
+pub(crate) fn list(dir: &Path) -> HashSet<InstanceId> {
+    let entries = fs::read_dir(dir.join(files::BLOCKED))
+        .into_iter()
+        .flatten()
+        .flatten();
+    entries
+        .filter_map(|entry| entry.file_name().to_str()?.parse().ok())
+        .collect()
 }
 
 /// Skips a name without a dot, which is a missing service, and reverse lookups.
@@ -54,6 +66,7 @@ mod tests {
             record(dir.path(), id, name).unwrap();
         }
         assert_eq!(read(dir.path(), id), ["a.test"]);
+        assert_eq!(list(dir.path()), [id].into());
     }
 
     #[test]

@@ -80,8 +80,11 @@ fn join(proxy: &ProxyState, request: JoinRequest) -> io::Result<()> {
         );
     };
     let _linking = members.link_locks.lock(address);
-    members.registry().assign(request.ticket(), address);
-    members.unsaved.notify_one();
+    let is_owner = members.registry().owns(request.ticket(), address);
+    if !is_owner {
+        members.registry().assign(request.ticket(), address);
+        members.unsaved.notify_urgent();
+    }
     if let Some(instance) = member.instance {
         proxy.upstreams.note_joined(instance);
     }
@@ -118,13 +121,15 @@ fn sweep(proxy: &ProxyState, router: &Router) -> io::Result<()> {
         let _linking = members.link_locks.lock(address);
         if !router.is_linked(address) {
             members.registry().release(address);
-            members.unsaved.notify_one();
+            members.unsaved.notify_urgent();
         }
     }
     let released: HashSet<_> = members.registry().released.clone();
     for address in released {
         let _linking = members.link_locks.lock(address);
         if members.registry().released.remove(&address) {
+            // A restarted proxy must not unlink the address's next owner.
+            members.unsaved.notify_urgent();
             router.unlink(address)?;
             members.shortcuts_stale.notify_one();
         }

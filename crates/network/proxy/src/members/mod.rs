@@ -25,6 +25,7 @@ use tokio::task::JoinSet;
 
 use crate::process::ProxyState;
 use crate::protocol::CallReply;
+use crate::save_signal::SaveSignal;
 use crate::{MemberRegistration, ProxyError, blocking, files};
 pub(crate) use links::accept_joins;
 use registry::MemberRegistry;
@@ -37,7 +38,7 @@ const ROUTER_RETRY: Duration = Duration::from_secs(5);
 pub(crate) struct MemberNetwork {
     ticket_key: [u8; 32],
     registry: Mutex<MemberRegistry>,
-    unsaved: Notify,
+    unsaved: SaveSignal,
     link_locks: links::LinkLocks,
     shortcuts: Mutex<shortcuts::ShortcutGrants>,
     pub shortcuts_stale: Notify,
@@ -105,8 +106,18 @@ pub(crate) async fn register(proxy: &Arc<ProxyState>, member: MemberRegistration
         proxy.upstreams.set_member(instance, true);
     }
     let (key, ticket) = (member.key.clone(), proxy.members.ticket(&member.key));
-    proxy.members.registry().insert(&ticket, member);
-    proxy.members.unsaved.notify_one();
+    let mut registry = proxy.members.registry();
+    let is_new = registry.get(&ticket).is_none()
+        && member
+            .address
+            .is_some_and(|it| registry.at(it).is_none() && !registry.released.contains(&it));
+    registry.insert(&ticket, member);
+    // A member that the file lacks is refused until the daemon registers it again. An outdated
+    // member would lend its access to another.
+    match is_new {
+        true => proxy.members.unsaved.notify_routine(),
+        false => proxy.members.unsaved.notify_urgent(),
+    }
     CallReply::Registered { key, ticket, epoch }
 }
 
@@ -118,7 +129,7 @@ pub(crate) fn unregister(proxy: &ProxyState, key: &str) {
         proxy.upstreams.set_member(instance, false);
         blocked::forget(&proxy.dir, instance);
     }
-    proxy.members.unsaved.notify_one();
+    proxy.members.unsaved.notify_urgent();
 }
 
 pub(crate) fn retain(proxy: &ProxyState, keys: &HashSet<String>) {
@@ -170,7 +181,7 @@ async fn ensure_router(proxy: &Arc<ProxyState>) -> Result<Arc<Router>, ProxyErro
                 tracing::warn!("the router was lost, so its members must restart");
                 members.links_lost.store(true, Relaxed);
             }
-            members.unsaved.notify_one();
+            members.unsaved.notify_urgent();
             Ok(router)
         }
         Err(cause) => {

@@ -67,7 +67,13 @@ impl MemberRegistry {
         self.get(self.owners.get(&address)?)
     }
 
-    pub(crate) fn all(&self) -> impl Iterator<Item = &MemberRegistration> {
+    pub(crate) fn owns(&self, ticket: &str, address: Ipv4Addr) -> bool {
+        self.owners
+            .get(&address)
+            .is_some_and(|owner| owner == ticket)
+    }
+
+    pub(crate) fn all(&self) -> impl ExactSizeIterator<Item = &MemberRegistration> {
         self.by_ticket.values().map(|member| &*member.registration)
     }
 

@@ -43,8 +43,8 @@ pub(super) async fn keep_saved(proxy: &ProxyState) {
     let boot_id = boot_id();
     let mut runner = LoopRunner::on_node(ConditionKind::NodeMaintenance.of("saved members"));
     loop {
-        proxy.members.unsaved.notified().await;
-        tokio::time::sleep(SAVE_DELAY).await;
+        let count = || proxy.members.registry().all().len();
+        proxy.members.unsaved.until_due(SAVE_DELAY, count).await;
         let saved = SavedMembers {
             boot_id: boot_id.clone(),
             epoch: *proxy.members.epoch.borrow(),

@@ -1,8 +1,13 @@
+use std::cell::Cell;
+use std::io;
+use std::time::Duration;
+
 use futures::FutureExt;
+use tokio::time::timeout;
 
 use super::*;
 use crate::limits::SharedQuota;
-use crate::upstream::UpstreamError;
+use crate::upstream::{ServiceTarget, TrafficOrigin, UpstreamError};
 
 #[tokio::test]
 async fn healthy_instances_share_the_traffic_evenly() {
@@ -65,4 +70,27 @@ fn a_client_at_its_limit_leaves_room_for_others() {
     assert!(acquire("192.0.2.1").is_some());
     drop(first);
     assert!(acquire("2001:db8::2").is_some());
+}
+
+#[tokio::test]
+async fn a_request_that_connects_wakes_those_that_were_refused() {
+    let upstreams = upstreams([web(|_| ()), ready(1)]);
+    let target = ServiceTarget {
+        service: WEB,
+        port: 80,
+        origin: TrafficOrigin::Route,
+    };
+    let is_open = Cell::new(false);
+    let attempt = |_| {
+        let refused = || io::Error::from(io::ErrorKind::ConnectionRefused);
+        std::future::ready(is_open.get().then_some(()).ok_or_else(refused))
+    };
+    let [mut scout, mut other] = [(); 2].map(|()| Box::pin(upstreams.balance(target, attempt)));
+    assert!((&mut scout).now_or_never().is_none());
+    // The second request pauses much longer than the first once it has waited for a while.
+    let refused = timeout(Duration::from_millis(400), &mut other).await;
+    assert!(refused.is_err());
+    is_open.set(true);
+    assert!(scout.await.is_ok());
+    assert!(other.now_or_never().is_some_and(|it| it.is_ok()));
 }

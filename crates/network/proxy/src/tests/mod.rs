@@ -3,6 +3,7 @@
 mod balancing;
 mod control;
 mod members;
+mod pools;
 mod process;
 mod published;
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use prism_services::EndpointState;
 use prism_types::{InstanceId, WorkloadId};
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::dial::NOT_READY;
 use super::load::MAX_HELD;
@@ -16,6 +16,12 @@ const MAX_HOLD: Duration = Duration::from_secs(60);
 /// Covers the time between a crash and its arrival in the table.
 const RETRY_WINDOW: Duration = Duration::from_secs(1);
 const MAX_PAUSE: Duration = Duration::from_millis(250);
+const SCOUT_PAUSE: Duration = Duration::from_millis(10);
+
+fn retry_pause(waited: Duration, is_scout: bool) -> Duration {
+    let longest = if is_scout { SCOUT_PAUSE } else { MAX_PAUSE };
+    (waited / 4).clamp(Duration::from_millis(2), longest)
+}
 
 impl Upstreams {
     /// Runs `attempt` on one endpoint after another until it succeeds.
@@ -30,7 +36,7 @@ impl Upstreams {
                 .ok_or(UpstreamError::UnknownService)?;
             return Ok((attempt(endpoint.clone()).await?, endpoint));
         }
-        let began = Instant::now();
+        let (began, mut has_paused) = (Instant::now(), false);
         let (mut failed, mut may_recover, mut error) = (Vec::new(), false, None);
         loop {
             let endpoint = self
@@ -43,18 +49,19 @@ impl Upstreams {
                 return Err(UpstreamError::Unreachable(error));
             }
             if tried_all {
-                let activity = self.activity(target.service).unwrap_or_default();
-                let _held = activity
-                    .held
-                    .try_acquire()
-                    .map_err(|_| UpstreamError::Overloaded)?;
-                sleep((waited / 4).clamp(Duration::from_millis(2), MAX_PAUSE)).await;
+                self.pause(target.service, waited).await?;
+                has_paused = true;
                 failed.clear();
                 may_recover = false;
                 continue;
             }
             match attempt(endpoint.clone()).await {
-                Ok(connected) => return Ok((connected, endpoint)),
+                Ok(connected) => {
+                    if has_paused && let Some(activity) = self.activity(target.service) {
+                        activity.recovered.notify_waiters();
+                    }
+                    return Ok((connected, endpoint));
+                }
                 Err(cause) => {
                     may_recover |= cause.kind() == NOT_READY || endpoint.live.is_warming_up();
                     failed.push(endpoint.instance());
@@ -62,6 +69,19 @@ impl Upstreams {
                 }
             }
         }
+    }
+
+    /// Waits before the next round of attempts. One request retries often, and wakes the others when it connects.
+    async fn pause(&self, service: WorkloadId, waited: Duration) -> Result<(), UpstreamError> {
+        let activity = self.activity(service).unwrap_or_default();
+        let _held = activity
+            .held
+            .try_acquire()
+            .map_err(|_| UpstreamError::Overloaded)?;
+        let scout = activity.scout.try_acquire();
+        let pause = retry_pause(waited, scout.is_ok());
+        let _elapsed = timeout(pause, activity.recovered.notified()).await;
+        Ok(())
     }
 
     /// Waits for a usable endpoint. Returns one of `failed` only if there is no other.
@@ -147,5 +167,18 @@ impl Upstreams {
         pool.activity.cursor.fetch_add(step, Relaxed);
         let (listed, live) = at(step);
         Ok(Some(EndpointHandle::new(*listed, live.clone())))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_scout_keeps_retrying_every_ten_milliseconds() {
+        for waited in [1, 50].map(Duration::from_secs) {
+            let pauses = [true, false].map(|is_scout| retry_pause(waited, is_scout).as_millis());
+            assert_eq!(pauses, [10, 250]);
+        }
     }
 }

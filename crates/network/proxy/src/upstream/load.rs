@@ -23,6 +23,10 @@ pub(super) struct ServiceActivity {
     pub cursor: AtomicUsize,
     /// Signals a change of the service or its endpoints.
     pub changed: Notify,
+    /// Held by the one request that retries refused connections at the shortest interval.
+    pub scout: Semaphore,
+    /// Signals that a request has connected after it was refused.
+    pub recovered: Notify,
 }
 
 impl Default for ServiceActivity {
@@ -34,6 +38,8 @@ impl Default for ServiceActivity {
             held: Semaphore::new(MAX_HELD),
             cursor: 0.into(),
             changed: Notify::new(),
+            scout: Semaphore::new(1),
+            recovered: Notify::new(),
         }
     }
 }

@@ -17,13 +17,46 @@ pub(super) struct EndpointPools {
     pub endpoints: HashMap<InstanceId, EndpointSlot>,
 }
 
+/// Exists while the service is in the table.
 #[derive(Default)]
 pub(super) struct ServicePool {
     pub activity: Arc<ServiceActivity>,
+    /// In no particular order.
     pub endpoints: Vec<(ServiceEndpoint, Arc<LiveEndpoint>)>,
+    /// The index of each instance in `endpoints`.
+    positions: HashMap<InstanceId, usize>,
     /// An instance was ready since the service last stopped. For local instances only the worker's
     /// state counts, because the table may date from before a reboot.
     has_served: bool,
+}
+
+#[cfg(test)]
+thread_local! {
+    /// Counts the endpoints that this thread has written to a pool.
+    pub(crate) static POOL_WRITES: std::cell::Cell<usize> = const { std::cell::Cell::new(0) };
+}
+
+impl ServicePool {
+    fn put(&mut self, listed: ServiceEndpoint, live: Arc<LiveEndpoint>) {
+        #[cfg(test)]
+        POOL_WRITES.set(POOL_WRITES.get() + 1);
+        let end = self.endpoints.len();
+        let position = *self.positions.entry(listed.instance).or_insert(end);
+        match self.endpoints.get_mut(position) {
+            Some(known) => *known = (listed, live),
+            None => self.endpoints.push((listed, live)),
+        }
+    }
+
+    fn remove(&mut self, instance: InstanceId) {
+        let Some(position) = self.positions.remove(&instance) else {
+            return;
+        };
+        self.endpoints.swap_remove(position);
+        if let Some((moved, _)) = self.endpoints.get(position) {
+            self.positions.insert(moved.instance, position);
+        }
+    }
 }
 
 /// Exists while the instance is in the table or is a member.
@@ -36,44 +69,67 @@ pub(super) struct EndpointSlot {
     is_member: bool,
 }
 
+impl EndpointSlot {
+    fn is_serving(&self, node: NodeId) -> bool {
+        let is_known = self.local.is_some() || self.listed.is_some_and(|it| it.node != node);
+        is_known && self.live.is(EndpointState::Ready)
+    }
+}
+
 impl EndpointPools {
-    fn refresh_endpoint(
-        &mut self,
-        table: &ServiceTable,
-        instance: InstanceId,
-    ) -> Option<WorkloadId> {
+    /// Brings one endpoint in line with the table, without reading the others of its service.
+    fn refresh_endpoint(&mut self, table: &ServiceTable, instance: InstanceId, node: NodeId) {
         let listed = table.endpoint(instance).copied();
         let slot = self.endpoints.entry(instance).or_default();
+        let left = slot
+            .listed
+            .filter(|old| listed.is_none_or(|new| new.service != old.service));
+        if let Some(pool) = left.and_then(|old| self.services.get_mut(&old.service)) {
+            pool.remove(instance);
+        }
         slot.listed = listed.or(slot.listed);
-        slot.live
-            .set_state(match listed.map(|endpoint| endpoint.state) {
-                None | Some(EndpointState::Draining) => EndpointState::Draining,
-                Some(state) => slot.local.unwrap_or(state),
-            });
-        let service = slot.listed.map(|endpoint| endpoint.service);
+        let state = match listed.map(|endpoint| endpoint.state) {
+            None | Some(EndpointState::Draining) => EndpointState::Draining,
+            Some(state) => slot.local.unwrap_or(state),
+        };
+        slot.live.set_state(state);
+        if let Some(listed) = listed
+            && let Some(pool) = self.services.get_mut(&listed.service)
+        {
+            pool.put(listed, slot.live.clone());
+            pool.has_served |= slot.is_serving(node)
+                && table
+                    .service(listed.service)
+                    .is_some_and(|entry| !entry.stopped);
+            if matches!(state, EndpointState::Starting | EndpointState::Ready) {
+                pool.activity.changed.notify_waiters();
+            }
+        }
         if listed.is_none() && !slot.is_member {
             self.endpoints.remove(&instance);
         }
-        service
     }
 
+    /// Brings a service in line with the table. Its endpoints must have been refreshed.
     fn refresh_service(&mut self, table: &ServiceTable, service: WorkloadId, node: NodeId) {
-        let pool = self.services.entry(service).or_default();
-        let with_live = |listed: &ServiceEndpoint| {
-            Some((*listed, self.endpoints.get(&listed.instance)?.live.clone()))
+        let Some(entry) = table.service(service) else {
+            if let Some(pool) = self.services.remove(&service) {
+                pool.activity.changed.notify_waiters();
+            }
+            return;
         };
-        pool.endpoints = table.endpoints(service).filter_map(with_live).collect();
-        let is_serving = |listed: &ServiceEndpoint| {
-            self.endpoints.get(&listed.instance).is_some_and(|slot| {
-                slot.live.is(EndpointState::Ready) && (listed.node != node || slot.local.is_some())
-            })
+        let slots = || {
+            let listed = table.endpoints(service);
+            listed.filter_map(|it| Some((*it, self.endpoints.get(&it.instance)?)))
         };
-        pool.has_served = table.service(service).is_some_and(|entry| !entry.stopped)
-            && (pool.has_served || table.endpoints(service).any(is_serving));
+        let pool = self.services.entry(service).or_insert_with(|| {
+            let mut pool = ServicePool::default();
+            slots().for_each(|(listed, slot)| pool.put(listed, slot.live.clone()));
+            pool
+        });
+        pool.has_served =
+            !entry.stopped && (pool.has_served || slots().any(|(_, slot)| slot.is_serving(node)));
         pool.activity.changed.notify_waiters();
-        if table.service(service).is_none() {
-            self.services.remove(&service);
-        }
     }
 }
 
@@ -101,7 +157,7 @@ impl Upstreams {
         }
         table.apply(update);
         for instance in instances {
-            services.extend(pools.refresh_endpoint(&table, instance));
+            pools.refresh_endpoint(&table, instance, self.node());
         }
         for service in services {
             pools.refresh_service(&table, service, self.node());
@@ -142,9 +198,7 @@ impl Upstreams {
         let table = self.table();
         let mut pools = self.0.pools.write();
         change(pools.endpoints.entry(instance).or_default());
-        if let Some(service) = pools.refresh_endpoint(&table, instance) {
-            pools.refresh_service(&table, service, self.node());
-        }
+        pools.refresh_endpoint(&table, instance, self.node());
     }
 
     pub(super) fn pools(&self) -> RwLockReadGuard<'_, EndpointPools> {

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use prism_background::{CallFailure, LoopRunner};
 use prism_lifecycle::{Input, SavedInstance};
+use prism_proxy::ProxyClient;
 use prism_types::{BLOCKED_MAX, ConditionKind, InstanceId, RunId};
 
 use super::handle::ExecutorInbox;
@@ -46,16 +47,24 @@ pub(super) async fn watch(shared: Arc<WorkerShared>, inbox: ExecutorInbox) {
         .every(POLL_INTERVAL);
     loop {
         runner.pause().await;
-        let ids: Vec<InstanceId> = shared
-            .table
-            .select(|record| (record.is_running() && is_watched(record)).then_some(record.id));
+        let watched: Vec<(InstanceId, bool)> = shared.table.select(|record| {
+            let has_relay = record.spec.attached.has_network();
+            (record.is_running() && is_watched(record)).then_some((record.id, has_relay))
+        });
         let shared = Arc::clone(&shared);
         let round = async {
-            if ids.is_empty() {
+            if watched.is_empty() {
                 return Ok(Vec::new());
             }
             let inputs = prism_spawn::blocking(move || {
-                let records = ids.into_iter().filter_map(|id| shared.table.get(id));
+                let proxy = shared.membership.proxy.as_ref();
+                let listed = proxy
+                    .map(ProxyClient::blocked_instances)
+                    .unwrap_or_default();
+                let records = watched
+                    .into_iter()
+                    .filter(|(id, has_relay)| *has_relay || listed.contains(id))
+                    .filter_map(|(id, _)| shared.table.get(id));
                 Vec::from_iter(records.filter_map(|record| find_new(&shared, &record)))
             });
             inputs.await.map_err(CallFailure::later)

@@ -28,6 +28,7 @@ use tokio_util::sync::CancellationToken;
 use super::error::OperationError;
 use super::handle::{ExecutorInbox, ExecutorMessage};
 use super::instrument::{OperationKind, OperationMeter};
+use super::waking::ListenerWatches;
 use super::{execs, members, operations, ports, probes, start, unknown};
 use crate::lease::boot_now;
 use crate::session::{WorkerShared, now, ticker};
@@ -47,6 +48,7 @@ pub(super) struct InstanceExecutor {
     volume_kills: BTreeMap<InstanceId, String>,
     /// Stops in progress that the executor started without a request from the manager.
     forced_stops: BTreeMap<InstanceId, JoinHandle<()>>,
+    listener_watches: ListenerWatches,
     pause_requests: Vec<pausing::PauseRequest>,
     agent_tasks: BTreeMap<InstanceId, agents::AgentTask>,
     /// Events of the drivers that have not recovered yet, by driver index.
@@ -280,7 +282,10 @@ impl InstanceExecutor {
     fn execute(&mut self, effect: Effect) {
         match effect {
             Effect::Save(record) => self.save(record),
-            Effect::Forget(id) => self.shared.table.forget(id),
+            Effect::Forget(id) => {
+                self.listener_watches.remove(id);
+                self.shared.table.forget(id);
+            }
             Effect::Start(request) => match &mut self.suspended {
                 Some(waiting) => waiting.push(request),
                 None => self.spawn_start(request),
@@ -348,8 +353,10 @@ impl InstanceExecutor {
         }
     }
 
-    fn save(&self, record: SavedInstance) {
+    fn save(&mut self, record: SavedInstance) {
         let (id, is_active) = (record.id, record.is_active());
+        self.listener_watches
+            .update(&self.shared, &self.inbox, &record);
         let before = self.shared.table.save(record.clone());
         if let Some(before) = &before {
             members::on_change(&self.shared, before, &record);

@@ -24,6 +24,8 @@ mod snapshot_download;
 mod start;
 pub(crate) mod table;
 mod unknown;
+pub(crate) mod usage;
+mod waking;
 
 use prism_driver::LogTarget;
 use prism_types::InstanceId;

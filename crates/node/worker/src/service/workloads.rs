@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use futures::stream::{FuturesUnordered, StreamExt};
 use parking_lot::Mutex;
+use prism_driver::Usage;
 use prism_protocol::{DataAnswer, InstanceUsage, NodeError, RetainedInputs};
 use prism_spec::ImageRef;
 use prism_types::{InstanceId, Reason, Rejection, ResolvedImage};
@@ -13,6 +13,7 @@ use tokio::sync::watch;
 
 use super::data::io_rejection;
 use super::{Service, rejection};
+use crate::instances::usage::{UsageReading, UsageSource, read_usages};
 use crate::instances::with_timeout;
 use crate::lease::boot_now;
 use crate::session::WorkerShared;
@@ -27,7 +28,6 @@ const RESULT_RETENTION: Duration = Duration::from_secs(5);
 const RESOLVED_RETENTION: Duration = Duration::from_secs(600);
 const MAX_LOOKUPS: usize = 256;
 const USAGE_WAIT: Duration = Duration::from_secs(3);
-const USAGE_CONCURRENCY: usize = 8;
 
 /// An instance kind and an image name.
 type LookupKey = (String, String);
@@ -110,16 +110,18 @@ async fn look_up(
 }
 
 pub(super) async fn read_usage(shared: &WorkerShared, id: InstanceId) -> Option<InstanceUsage> {
-    let record = shared.table.get(id).filter(|record| record.is_running())?;
-    let driver = shared.drivers.ready(record.spec.kind.name()).ok()?;
-    let usage = driver.usage(id).await.ok()?;
-    Some(InstanceUsage {
+    let source = UsageSource::find(shared, id)?;
+    Some(timed_usage(id, source.driver.usage(id).await.ok()?))
+}
+
+fn timed_usage(id: InstanceId, usage: Usage) -> InstanceUsage {
+    InstanceUsage {
         id,
         sampled_ms: boot_now().0,
         cpu_us: usage.cpu_us,
         memory: usage.memory,
         pids: usage.pids,
-    })
+    }
 }
 
 /// Adds the images of this node's instances and of recent lookups.
@@ -159,18 +161,17 @@ impl Service {
         &self,
         ids: Vec<InstanceId>,
     ) -> Result<DataAnswer, NodeError> {
-        let deadline = tokio::time::Instant::now() + USAGE_WAIT;
-        let (mut ids, mut reads, mut found) =
-            (ids.into_iter(), FuturesUnordered::new(), Vec::new());
-        loop {
-            for id in ids.by_ref().take(USAGE_CONCURRENCY - reads.len()) {
-                reads.push(read_usage(&self.shared, id));
+        let mut found = Vec::new();
+        let sources = ids
+            .into_iter()
+            .filter_map(|id| UsageSource::find(&self.shared, id));
+        read_usages(sources, USAGE_WAIT, |source, reading| {
+            if let UsageReading::Measured(usage) = reading {
+                found.push(timed_usage(source.id, usage));
             }
-            match tokio::time::timeout_at(deadline, reads.next()).await {
-                Ok(Some(usage)) => found.extend(usage),
-                Ok(None) | Err(_) => return Ok(DataAnswer::InstanceUsage(found)),
-            }
-        }
+        })
+        .await;
+        Ok(DataAnswer::InstanceUsage(found))
     }
 
     pub(super) async fn retain(&self, inputs: RetainedInputs) -> Result<DataAnswer, NodeError> {

@@ -51,6 +51,11 @@ pub struct Group {
 }
 
 impl Group {
+    /// The cgroup's CPU counter when the current run started, in microseconds.
+    pub fn cpu_us_at_start(&self) -> Option<u64> {
+        self.cpu_us_before
+    }
+
     /// Copies the applied limits and counter baselines from another handle to the same cgroup.
     pub fn copy_limits_from(&mut self, other: &Self) {
         self.applied = other.applied;

@@ -11,6 +11,15 @@ use prism_types::{Millis, RunId, RunReport};
 use super::{ProcessRuntime, unexpected};
 use crate::wire::{ProtocolVersion, QueryResponse, Request, SupervisorQuery};
 
+impl ProcessRuntime {
+    fn query_root(&self, query: SupervisorQuery) -> Result<PathBuf, RuntimeError> {
+        match self.shared.query(query)? {
+            QueryResponse::Process(pid) => Ok(PathBuf::from(format!("/proc/{pid}/root"))),
+            other => Err(unexpected(&other)),
+        }
+    }
+}
+
 impl Runtime for ProcessRuntime {
     fn capabilities(&self) -> Vec<Capability> {
         match self.shared.query(SupervisorQuery::Capabilities) {
@@ -135,13 +144,24 @@ impl Runtime for ProcessRuntime {
         }
     }
 
+    fn usages(&self, ids: &[RunId]) -> Vec<Option<Usage>> {
+        if !self.shared.supports_format_5.load(Ordering::Acquire) {
+            return Vec::from_iter(ids.iter().map(|id| self.usage(id).ok()));
+        }
+        match self.shared.query(SupervisorQuery::Usages(ids.to_vec())) {
+            Ok(QueryResponse::Usages(usages)) => usages,
+            _ => vec![None; ids.len()],
+        }
+    }
+
     fn root(&self, id: &RunId) -> Result<PathBuf, RuntimeError> {
-        match self
-            .shared
-            .query(SupervisorQuery::FirstProcess(id.clone()))?
-        {
-            QueryResponse::Process(pid) => Ok(PathBuf::from(format!("/proc/{pid}/root"))),
-            other => Err(unexpected(&other)),
+        self.query_root(SupervisorQuery::FirstProcess(id.clone()))
+    }
+
+    fn root_to_inspect(&self, id: &RunId) -> Result<PathBuf, RuntimeError> {
+        match self.shared.supports_format_5.load(Ordering::Acquire) {
+            true => self.query_root(SupervisorQuery::InspectFirstProcess(id.clone())),
+            false => self.root(id),
         }
     }
 

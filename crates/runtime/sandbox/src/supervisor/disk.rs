@@ -1,6 +1,6 @@
 //! Enforces disk limits by measuring usage in a child about once a second. Tasks over the limit are
 //! stopped; sandboxes first have writes blocked. Usage can overshoot between scans, but no single
-//! file by more than [`FILE_SIZE_MARGIN`].
+//! file by more than [`FILE_SIZE_MARGIN`]. Most scans of an idle run are [skipped](super::idle_disk).
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -15,11 +15,13 @@ use prism_sys::table::{self, Entry, State};
 use prism_types::{Backoff, Millis, RunId, RunNotes, StopCause};
 use rustix::fs::{AtFlags, CWD, Dir, FileType, Mode, OFlags, openat, statat};
 
+use super::idle_disk::{CpuMark, IdleDisk};
 use super::limits::format_size;
 use super::mapped_files;
 use super::run::RunKind;
 use super::state::{MAX_RUNS, Supervisor};
 use super::write_blocking::{self, DiskFullPhase};
+use crate::cgroup::Driver;
 use crate::procfs;
 use crate::step::{During, StepError};
 
@@ -71,6 +73,7 @@ pub struct DiskAccount {
     /// When to scan next. `None` until a program has run.
     next_scan: Option<Instant>,
     interval: Duration,
+    idle: IdleDisk,
     /// Set while the sandbox's writes are blocked.
     pub(super) full: Option<DiskFullPhase>,
 }
@@ -89,6 +92,7 @@ impl DiskAccount {
                 last_usage: (0, 0),
                 next_scan: None,
                 interval: SCAN_INTERVAL,
+                idle: IdleDisk::default(),
                 full: None,
             }),
             _ => None,
@@ -107,6 +111,46 @@ impl DiskAccount {
         let (bytes, file_count) = scan_tree(&self.dir, (self.bytes, QUICK_SCAN_FILES));
         (file_count <= QUICK_SCAN_FILES)
             .then_some(bytes <= self.bytes && file_count <= self.max_files)
+    }
+
+    /// Keeps the previous usage if the scan was skipped or has failed.
+    fn record_scan(&mut self, result: &State, began: Instant, max_interval: Duration) {
+        let previous = self.last_usage;
+        if let State::Exited {
+            status,
+            cpu_us,
+            peak,
+        } = *result
+        {
+            self.last_usage = (cpu_us, peak);
+            let is_settled = self.last_usage == previous && self.violation().is_none();
+            let mark = CpuMark::from_status(status).filter(|_| is_settled);
+            self.idle.on_scanned(mark, began);
+        }
+        self.interval = if self.last_usage == previous {
+            Backoff::new(SCAN_INTERVAL, max_interval).after(self.interval)
+        } else {
+            SCAN_INTERVAL
+        };
+    }
+
+    /// Describes the limit that the last scan found exceeded.
+    fn violation(&self) -> Option<String> {
+        let (bytes, count) = self.last_usage;
+        if count == TOO_DEEP {
+            Some(format!(
+                "directories are nested more than {MAX_DEPTH} levels deep"
+            ))
+        } else if bytes > self.bytes {
+            let (found, limit) = (format_size(bytes), format_size(self.bytes));
+            Some(format!(
+                "limit {limit}, found {found} in {count} files; {RAISE_LIMIT_HINT}"
+            ))
+        } else {
+            let limit = self.max_files;
+            (count > limit)
+                .then(|| format!("limit {limit} files, found {count}; {RAISE_LIMIT_HINT}"))
+        }
     }
 
     /// Explains a kill for exceeding the file size limit, which a sparse file can also cause.
@@ -145,6 +189,7 @@ pub fn file_count_limit(bytes: u64) -> u64 {
 /// A running scanner process and the runs that it covers.
 struct DiskScanner {
     pid: u32,
+    began: Instant,
     runs: Vec<(usize, RunId)>,
 }
 
@@ -194,6 +239,9 @@ struct ScanJob {
     roots: Vec<u32>,
     /// The sandbox's first process. `None` for an unsandboxed run.
     init: Option<u32>,
+    /// The cgroup that holds every writer, with its CPU counter at the run's start.
+    cgroup: Option<(String, u64)>,
+    skips_at: Option<CpuMark>,
 }
 
 impl Supervisor {
@@ -210,6 +258,18 @@ impl Supervisor {
                 .map_or(soon, |next_scan| next_scan.min(soon)),
         );
         self.disks.due = Some(self.disks.due.map_or(soon, |due| due.min(soon)));
+    }
+
+    /// Schedules a scan for a run that a process outside its cgroup may write to from now on.
+    pub(super) fn expect_outside_writer(&mut self, index: usize) {
+        self.schedule_disk_scan(index);
+        let sandbox = match self.run(index).map(|run| run.kind) {
+            Some(RunKind::Exec(sandbox)) => sandbox,
+            _ => index,
+        };
+        if let Some(account) = self.run(sandbox).and_then(|run| run.disk.as_mut()) {
+            account.idle.on_outside_writer();
+        }
     }
 
     /// Forks a scanner for the runs that are due.
@@ -236,6 +296,9 @@ impl Supervisor {
                 .commands_in(index)
                 .filter_map(|exec| Some(self.runs[exec].as_ref()?.pid));
             let roots = programs.chain([run.pid]).filter(|pid| *pid != 0);
+            // An unsandboxed program can leave its cgroup, and other steps write to a build's caches.
+            let group = run.slot.as_ref().and_then(|slot| slot.group.as_ref());
+            let group = group.filter(|_| account.is_isolated && account.build.is_none());
             batch.push(ScanJob {
                 index,
                 dir: account.dir.clone(),
@@ -247,20 +310,25 @@ impl Supervisor {
                 build: account.build.clone(),
                 roots: roots.collect(),
                 init: account.is_isolated.then_some(run.pid),
+                cgroup: group.and_then(|it| Some((it.name.clone(), it.cpu_us_at_start()?))),
+                skips_at: account.idle.skips_at(now),
             });
         }
         self.disks.due = next_scan;
-        if batch.is_empty() {
-            return;
+        if !batch.is_empty() {
+            self.fork_scanner(&batch, now);
         }
-        for job in &batch {
+    }
+
+    fn fork_scanner(&mut self, batch: &[ScanJob], now: Instant) {
+        for job in batch {
             self.disks.results[job.index].reset();
         }
         match process::fork(self.single_thread, 0, None) {
             Ok(Fork::Child) => {
                 process::die_with_parent();
-                let results = self.disks.results;
-                let scanned = std::panic::catch_unwind(|| scan_all(&batch, results));
+                let scan = || scan_all(batch, self.cgroup_driver.as_deref(), self.disks.results);
+                let scanned = std::panic::catch_unwind(std::panic::AssertUnwindSafe(scan));
                 process::exit(i32::from(scanned.is_err()))
             }
             Ok(Fork::Parent(pid)) => {
@@ -268,7 +336,11 @@ impl Supervisor {
                 let runs =
                     |job: &ScanJob| Some((job.index, self.runs[job.index].as_ref()?.id.clone()));
                 let runs = batch.iter().filter_map(runs).collect();
-                self.disks.scanner = Some(DiskScanner { pid, runs });
+                self.disks.scanner = Some(DiskScanner {
+                    pid,
+                    began: now,
+                    runs,
+                });
             }
             // The fork failed. Retry in the next round.
             Err(_) => self.disks.due = Some(now + SCAN_INTERVAL),
@@ -277,7 +349,7 @@ impl Supervisor {
 
     /// Applies the results of a finished scanner, which used `cpu_us` of CPU time.
     pub(super) fn on_disk_scan_done(&mut self, cpu_us: u64) {
-        let Some(DiskScanner { runs, .. }) = self.disks.scanner.take() else {
+        let Some(DiskScanner { runs, began, .. }) = self.disks.scanner.take() else {
             return;
         };
         let now = Instant::now();
@@ -300,33 +372,8 @@ impl Supervisor {
             let Some(account) = run.disk.as_mut() else {
                 continue;
             };
-            let (bytes, count) = match result {
-                State::Exited { cpu_us, peak, .. } => (cpu_us, peak),
-                _ => account.last_usage,
-            };
-            account.interval = if (bytes, count) == account.last_usage {
-                Backoff::new(SCAN_INTERVAL, max_interval).after(account.interval)
-            } else {
-                SCAN_INTERVAL
-            };
-            account.last_usage = (bytes, count);
-            let violation = if count == TOO_DEEP {
-                Some(format!(
-                    "directories are nested more than {MAX_DEPTH} levels deep"
-                ))
-            } else if bytes > account.bytes {
-                let (found, limit) = (format_size(bytes), format_size(account.bytes));
-                Some(format!(
-                    "limit {limit}, found {found} in {count} files; {RAISE_LIMIT_HINT}"
-                ))
-            } else {
-                (count > account.max_files).then(|| {
-                    format!(
-                        "limit {} files, found {count}; {RAISE_LIMIT_HINT}",
-                        account.max_files
-                    )
-                })
-            };
+            account.record_scan(&result, began, max_interval);
+            let ((bytes, count), violation) = (account.last_usage, account.violation());
             let interval = if violation.is_some() && busy {
                 write_blocking::AGAIN
             } else {
@@ -355,8 +402,17 @@ impl Supervisor {
 }
 
 /// The body of the scanner process.
-fn scan_all(batch: &[ScanJob], results: &[Entry]) {
+fn scan_all(batch: &[ScanJob], driver: Option<&dyn Driver>, results: &[Entry]) {
     for job in batch {
+        // The counter is read first, so that a write during the scan causes another scan.
+        let mark = driver
+            .zip(job.cgroup.as_ref())
+            .and_then(|(driver, (name, at_start))| {
+                CpuMark::new(driver.cpu_counter(name)?, *at_start)
+            });
+        if mark.is_some() && mark == job.skips_at {
+            continue;
+        }
         let (mut bytes, files) = scan_tree(&job.dir, job.limit);
         if bytes <= job.limit.0 {
             let mounts = job
@@ -368,7 +424,7 @@ fn scan_all(batch: &[ScanJob], results: &[Entry]) {
         if let Some(build) = &job.build {
             bytes += excess_cache_bytes(build, job.limit.0);
         }
-        results[job.index].set_exited(0, bytes, files);
+        results[job.index].set_exited(CpuMark::to_status(mark), bytes, files);
     }
 }
 

@@ -16,6 +16,7 @@ mod ending;
 mod error;
 mod event_delivery;
 mod freezing;
+mod idle_disk;
 mod inside;
 mod journal;
 mod killing;
@@ -58,6 +59,7 @@ mod streams;
 mod survivors;
 mod thrashing;
 mod token;
+mod usage;
 mod waiting;
 mod write_blocking;
 

@@ -2,7 +2,7 @@
 
 use std::os::fd::AsFd;
 
-use prism_runtime::{RunEvent, RunObservation, RuntimeError, Usage};
+use prism_runtime::{RunEvent, RunObservation, RuntimeError};
 use prism_sys::{process, stdio};
 use prism_types::{RunId, StopCause};
 use rustix::event::epoll::{self, EventFlags};
@@ -13,7 +13,6 @@ use super::peers::Peer;
 use super::run::{Run, RunKind, RunPhase};
 use super::state::{Supervisor, now};
 use super::token::{Token, unwatch, watch};
-use crate::procfs;
 use crate::wire::{QueryResponse, Reply, Request, SupervisorQuery};
 
 /// Maximum number of connected daemons. Normally there is one.
@@ -190,11 +189,14 @@ impl Supervisor {
             SupervisorQuery::Thaw(id) => self.thaw(&id).map(QueryResponse::Frozen),
             SupervisorQuery::Observe => Ok(QueryResponse::Runs(self.observe())),
             SupervisorQuery::Usage(id) => self.usage(&id).map(QueryResponse::Usage),
+            SupervisorQuery::Usages(ids) => Ok(QueryResponse::Usages(Vec::from_iter(
+                ids.iter().map(|id| self.usage(id).ok()),
+            ))),
             SupervisorQuery::FirstProcess(id) => {
                 // The caller may write files in the sandbox, so scan its disk. It may also hold
                 // sockets in its network namespace, which must therefore not be reused.
                 if let Some(index) = self.by_id.get(&id) {
-                    self.schedule_disk_scan(*index);
+                    self.expect_outside_writer(*index);
                 }
                 let run = self.running_run(&id)?;
                 if let Some(slot) = &mut run.slot {
@@ -203,23 +205,29 @@ impl Supervisor {
                 if let Some(sandbox) = &mut run.reusable {
                     sandbox.was_entered = true;
                 }
-                match run.kind {
-                    RunKind::Exec(parent) => {
-                        let sandbox = self.runs[parent].as_ref();
-                        Ok(QueryResponse::Process(sandbox.map_or(0, |s| s.pid)))
-                    }
-                    // Its root is the host's, which file requests must not reach.
-                    RunKind::Unsandboxed if run.is_instance() => Err(RuntimeError::Unsupported(
-                        format!("run {id} is unsandboxed and has no root of its own"),
-                    )),
-                    _ => Ok(QueryResponse::Process(run.pid)),
-                }
+                self.first_process(&id)
             }
+            SupervisorQuery::InspectFirstProcess(id) => self.first_process(&id),
             SupervisorQuery::Capabilities => Ok(QueryResponse::Capabilities(self.capabilities())),
         }
     }
 
-    fn running_run(&mut self, id: &RunId) -> Result<&mut Run, RuntimeError> {
+    fn first_process(&mut self, id: &RunId) -> Result<QueryResponse, RuntimeError> {
+        let run = self.running_run(id)?;
+        match run.kind {
+            RunKind::Exec(parent) => {
+                let sandbox = self.runs[parent].as_ref();
+                Ok(QueryResponse::Process(sandbox.map_or(0, |s| s.pid)))
+            }
+            // Its root is the host's, which file requests must not reach.
+            RunKind::Unsandboxed if run.is_instance() => Err(RuntimeError::Unsupported(format!(
+                "run {id} is unsandboxed and has no root of its own"
+            ))),
+            _ => Ok(QueryResponse::Process(run.pid)),
+        }
+    }
+
+    pub(super) fn running_run(&mut self, id: &RunId) -> Result<&mut Run, RuntimeError> {
         let index = self.by_id.get(id).copied();
         index
             .and_then(|i| self.run(i))
@@ -305,55 +313,5 @@ impl Supervisor {
             .chain(self.backlog.observed())
             .chain(self.finished.values().cloned())
             .collect()
-    }
-
-    fn usage(&mut self, id: &RunId) -> Result<Usage, RuntimeError> {
-        let index = self.by_id.get(id).copied().unwrap_or(usize::MAX);
-        let run = self.running_run(id)?;
-        let (pid, finished_cpu_us) = (run.pid, run.exec_cpu_us);
-        let is_instance = run.is_instance();
-        let group = run
-            .slot
-            .as_ref()
-            .and_then(|slot| Some(slot.group.as_ref()?.name.clone()));
-        let mut pids = procfs::descendants(pid);
-        if !self.has_init(index) {
-            pids.push(pid);
-        }
-        for program in self.commands_in(index).collect::<Vec<_>>() {
-            let first = self.run(program).map_or(0, |run| run.pid);
-            if first != 0 {
-                pids.push(first);
-                pids.extend(procfs::descendants(first));
-            }
-        }
-        let per_process = pids.iter().map(|pid| procfs::usage(*pid));
-        let sum = per_process.fold((0, 0), |a, b| (a.0 + b.0, a.1 + b.1));
-        let mut usage = Usage {
-            cpu_us: finished_cpu_us + sum.0,
-            memory: sum.1,
-            pids: u32::try_from(pids.len()).unwrap_or(u32::MAX),
-        };
-        if let (Some(driver), Some(name)) = (&self.cgroup_driver, group) {
-            let cgroup_usage = driver.usage(&name);
-            usage.memory = cgroup_usage.memory;
-            let mut all = driver.processes(&name);
-            if self.has_init(index) {
-                // Prism's init process does not count as part of the run.
-                all.retain(|p| p.unsigned_abs() != pid);
-            }
-            usage.pids = u32::try_from(all.len()).unwrap_or(u32::MAX);
-            let cpu = all.iter().map(|p| procfs::usage(p.unsigned_abs()).0);
-            usage.cpu_us = finished_cpu_us + cpu.sum::<u64>();
-        }
-        if is_instance && self.has_init(index) {
-            // Includes the background processes that init has reaped.
-            usage.cpu_us += procfs::usage(pid).0;
-        }
-        let counted = self.runs[index]
-            .as_ref()
-            .and_then(|run| self.cgroup_cpu_us(run));
-        usage.cpu_us = usage.cpu_us.max(counted.unwrap_or(0));
-        Ok(usage)
     }
 }

@@ -1,11 +1,11 @@
 //! Tests resource limits and accounting.
 
 use prism_runtime::Isolation::{Plain, Sandboxed};
-use prism_runtime::Scratch;
+use prism_runtime::{Runtime, Scratch};
 use prism_sandbox_kit::{Case, cases, is_root};
 use prism_types::{Bytes, ExitStatus, Millis, StopCause};
 
-use super::support::{Node, segments};
+use super::support::{Node, id, segments};
 
 pub fn every_byte_of_output_is_kept() {
     let node = Node::new();
@@ -85,6 +85,9 @@ pub const CASES: &[Case] = cases![
     #[needs(root)]
     an_oom_kill_takes_precedence_over_a_later_timeout,
     a_full_tmpfs_fails_the_task_despite_exit_code_zero,
+    #[needs(root)]
+    a_run_that_fills_its_disk_after_idling_is_stopped,
+    one_query_reads_the_usage_of_many_runs,
 ];
 
 /// A script that keeps running long after one of its processes is OOM-killed.
@@ -127,6 +130,33 @@ fn a_full_tmpfs_fails_the_task_despite_exit_code_zero() {
     assert_eq!(report.exit, ExitStatus::Code(0), "{report:?}");
     assert_eq!(report.cause, StopCause::OutOfMemory, "{report:?}");
     assert!(report.detail.contains("`resources.disk`"), "{report:?}");
+}
+
+/// The run times out before the full scan of an idle run is due.
+fn a_run_that_fills_its_disk_after_idling_is_stopped() {
+    let node = Node::new();
+    let script = "sleep 6; head -c 4M /dev/urandom >large; sleep 200";
+    let mut launch = node.task("idle", Sandboxed, script);
+    launch.limits.timeout = Some(Millis(28_000));
+    launch.scratch = Scratch::Disk {
+        dir: node.dir.join("scratch"),
+        bytes: Bytes(1 << 20),
+    };
+    let report = node.run(launch);
+    assert_eq!(report.cause, StopCause::DiskExceeded, "{report:?}");
+    assert!(report.wall < Millis(28_000), "{report:?}");
+}
+
+fn one_query_reads_the_usage_of_many_runs() {
+    let node = Node::new();
+    for name in ["first", "last"] {
+        let launch = node.task(name, Sandboxed, "echo up; exec sleep 200");
+        node.rt().launch(vec![launch]).unwrap();
+        node.wait_output(name, "up\n");
+    }
+    let usages = node.rt().usages(&["first", "missing", "last"].map(id));
+    let pids = Vec::from_iter(usages.iter().map(|it| it.map(|usage| usage.pids)));
+    assert_eq!(pids, [Some(1), None, Some(1)]);
 }
 
 pub fn limits_hold() {

@@ -175,8 +175,16 @@ impl Runtime for TaskRuntime {
         self.0.inner.usage(id)
     }
 
+    fn usages(&self, ids: &[RunId]) -> Vec<Option<Usage>> {
+        self.0.inner.usages(ids)
+    }
+
     fn root(&self, id: &RunId) -> DriverResult<PathBuf> {
         self.0.inner.root(id)
+    }
+
+    fn root_to_inspect(&self, id: &RunId) -> DriverResult<PathBuf> {
+        self.0.inner.root_to_inspect(id)
     }
 
     fn supports_workloads(&self) -> bool {

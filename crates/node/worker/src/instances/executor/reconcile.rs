@@ -40,6 +40,7 @@ impl InstanceExecutor {
             starts: BTreeMap::new(),
             volume_kills: BTreeMap::new(),
             forced_stops: BTreeMap::new(),
+            listener_watches: Default::default(),
             pause_requests: Vec::new(),
             agent_tasks: BTreeMap::new(),
             held_events: (0..drivers.len())

@@ -4,6 +4,7 @@
 
 #![forbid(unsafe_code)]
 
+mod agent_files;
 mod agent_step;
 mod agent_turn;
 mod backup_load;
@@ -12,12 +13,14 @@ mod beside_xargs;
 mod burst;
 mod dashboard;
 mod deploy;
+mod dev_server;
 mod e2b_start;
 mod exhaustion;
 mod failover;
 mod fleet;
 mod host;
 mod idle_footprint;
+mod image_layers;
 mod image_start;
 mod large_state;
 mod leaks;
@@ -30,7 +33,9 @@ mod pools;
 mod procs;
 mod profile;
 mod proxy;
+mod python_start;
 mod python_upload;
+mod release_pair;
 mod sandbox_start;
 mod searches;
 mod servers;
@@ -46,6 +51,7 @@ mod volume_backup;
 mod worker_scale;
 mod workload_burst;
 mod workload_start;
+mod workload_wake;
 mod workloads;
 
 use std::process::ExitCode;
@@ -82,8 +88,18 @@ struct Bench {
 
 const BENCHES: &[Bench] = &[
     Bench {
+        name: "agent-files",
+        about: "a step that changes no file or one, beside 0, 3,000 and 19,000 files, and in the last release",
+        run: agent_files::run,
+    },
+    Bench {
+        name: "agent-sleep",
+        about: "wake time and memory of sleeping agents",
+        run: agent_step::run_sleep,
+    },
+    Bench {
         name: "agent-step",
-        about: "latency and throughput of durable steps, compared with Restate; wake time and memory of sleeping agents",
+        about: "latency and throughput of durable steps, compared with Restate and DBOS; a replay, compared with the last release",
         run: agent_step::run,
     },
     Bench {
@@ -93,7 +109,7 @@ const BENCHES: &[Bench] = &[
     },
     Bench {
         name: "agent-wake",
-        about: "the part of agent-step that compares waking a frozen agent that imports openai with a cold start",
+        about: "the part of agent-sleep that compares waking a frozen agent that imports openai with a cold start",
         run: agent_step::run_warm_wake,
     },
     Bench {
@@ -147,6 +163,11 @@ const BENCHES: &[Bench] = &[
         run: idle_footprint::run,
     },
     Bench {
+        name: "image-layers",
+        about: "first run of an image of six layers on a slow link, compared with the download alone",
+        run: image_layers::run,
+    },
+    Bench {
         name: "image-start",
         about: "cold and warm start times for a registry image, compared with `docker run`",
         run: image_start::run,
@@ -177,8 +198,13 @@ const BENCHES: &[Bench] = &[
         run: proxy::run,
     },
     Bench {
+        name: "python-start",
+        about: "`import pandas` in tasks whose environment has no bytecode, compared with a shell",
+        run: python_start::run,
+    },
+    Bench {
         name: "python-upload",
-        about: "first and second run of a one-line script under pyenv on `prismd dev`, compared with the last release",
+        about: "first and second run of a one-line script in a pyenv venv on `prismd dev`, compared with the last release",
         run: python_upload::run,
     },
     Bench {
@@ -232,9 +258,19 @@ const BENCHES: &[Bench] = &[
         run: workload_burst::run,
     },
     Bench {
+        name: "workload-growth",
+        about: "the part of workload-burst that times 1,000 and 10,000 replicas; 1,000 compared with the last release",
+        run: workload_burst::growth::run,
+    },
+    Bench {
         name: "workload-start",
         about: "time from applying a workload to running, compared with Nomad's raw_exec and `docker run -d`",
         run: workload_start::run,
+    },
+    Bench {
+        name: "workload-wake",
+        about: "time from a woken program listening to its first request, compared with the last release",
+        run: workload_wake::run,
     },
 ];
 

@@ -1,16 +1,16 @@
 //! Measures a released `prismd` and the current one in turns. Both run as processes with the same flags and client.
 
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use prism_client::Client;
 use serde_json::{Value, json};
 
 use super::sample;
 use crate::Scale;
-use crate::servers::{PROCESS_TIMEOUT, Server, bin_dir};
+use crate::release_pair::Contender;
+use crate::servers::bin_dir;
 use crate::stats::{percentile_ms, ratio};
 
 /// Names a directory with the released `prismd`, as for the upgrade tests.
@@ -70,44 +70,6 @@ fn summary(released: &mut [Duration], current: &mut [Duration]) -> Value {
         "current_p99_ms": current_p99,
         "ratio": ratio(current_p50, p50),
     })
-}
-
-/// One of the two servers.
-struct Contender {
-    prismd: PathBuf,
-    dir: PathBuf,
-    server: Server,
-    client: Client,
-}
-
-impl Contender {
-    async fn start(programs: &Path, dir: PathBuf) -> Result<Self> {
-        let server = Server::bootstrap_from(programs, &dir).await?;
-        Ok(Self {
-            prismd: programs.join("prismd"),
-            dir,
-            client: server.client_with_timeout(PROCESS_TIMEOUT)?,
-            server,
-        })
-    }
-
-    /// Stops the server and its supervisor, which would otherwise outlive it.
-    fn stop(mut self) -> Result<()> {
-        self.server.stop()?;
-        let ended = Command::new(&self.prismd)
-            .args(["end", "--data-dir"])
-            .arg(self.dir.join("data"))
-            .env("HOME", &self.dir)
-            .env("XDG_CONFIG_HOME", self.dir.join("config"))
-            .output()?;
-        ensure!(
-            ended.status.success(),
-            "`{} end` failed: {}",
-            self.prismd.display(),
-            String::from_utf8_lossy(&ended.stderr)
-        );
-        Ok(())
-    }
 }
 
 #[cfg(test)]

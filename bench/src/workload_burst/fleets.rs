@@ -71,12 +71,27 @@ pub struct SandboxBurst {
     pub left_over: u64,
 }
 
-/// Applies a workload with `size` replicas, waits for them and removes it.
-pub async fn replicas(size: u32, env: &Labels, scale: Scale) -> Result<ReplicaBurst> {
+/// A workload with one replica.
+pub fn replica_spec(env: &Labels) -> Value {
     let mut spec = workloads::spec(NAME);
     spec["resources"] = json!({"cpu": "1", "memory": "16Mi"});
     spec["pids"] = json!(64);
     spec["env"] = json!(env);
+    spec
+}
+
+/// Warms the node up, and then starts `size` replicas and leaves them running.
+pub async fn timed_burst(client: &Client, spec: &Value, size: u32) -> Result<ReplicaBurst> {
+    workloads::start(client, NAME, spec).await?;
+    workloads::remove(client, NAME).await?;
+    let mut spec = spec.clone();
+    spec["replicas"] = json!(size);
+    start_replicas(client, &spec, size).await
+}
+
+/// Applies a workload with `size` replicas, waits for them and removes it.
+pub async fn replicas(size: u32, env: &Labels, scale: Scale) -> Result<ReplicaBurst> {
+    let mut spec = replica_spec(env);
     let (bed, leaks) = LeakCheck::start(async |bed: &BenchNode| {
         workloads::start(&bed.client, NAME, &spec).await?;
         workloads::remove(&bed.client, NAME).await

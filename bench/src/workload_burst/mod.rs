@@ -2,6 +2,7 @@
 //! time of one placement grows with the cluster.
 
 mod fleets;
+pub mod growth;
 mod placement;
 
 use anyhow::{Result, ensure};

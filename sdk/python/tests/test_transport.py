@@ -55,6 +55,19 @@ class Blocking(unittest.TestCase):
         self.server.replies = list(replies)
         return self.drive(self.session.call("step", {"name": "a"}))
 
+    def test_a_single_try_returns_only_a_whole_and_accepted_reply(self):
+        small, large = {"a": 1}, {"a": "é" * 100_000}
+        for response, reply in [
+            ((200, small), small),
+            ((200, large), large),
+            ((200, small), small),
+            (refusal("overloaded", retryable=True), {}),
+            ((200, "cut short"), {}),
+        ]:
+            self.server.replies = [response]
+            self.assertEqual(self.session.try_call("step", b"{}"), reply)
+        self.assertEqual(len(self.server.connections), 1)
+
     def test_large_replies_share_one_connection(self):
         for text in ("é" * 100_000, "b"):
             self.assertEqual(self.call((200, text)), text)

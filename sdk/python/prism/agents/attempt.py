@@ -83,18 +83,39 @@ class Attempt:
         return {"name": self.name, "attempt": self.number, "effect_key": self.effect_key, **fields}
 
 
-def _recordable(value: object, encode: Encoder = None) -> Any:
-    """Return a value as a replay would see it."""
+class StepProgress:
+    """A step that the short path has requested. With an `attempt`, its function has also run."""
+
+    value: Any = None
+    is_encoded = False
+    error: BaseException | None = None
+
+    def __init__(self, token: str, attempt: Attempt | None) -> None:
+        self.token, self.attempt = token, attempt
+
+    def outcome(self) -> Any:
+        """Repeat the function's return or exception."""
+        if self.error is not None:
+            raise self.error
+        return self.value
+
+
+def encode_value(value: object, encode: Encoder = None) -> tuple[Any, bytes]:
+    """Return the JSON value to record, and its text."""
     try:
         encoded = encode(value) if encode else value
-        if encoded is None or type(encoded) is bool:
-            return encoded
-        text = dumps(encoded)
+        text = b"null" if encoded is None else dumps(encoded)
     except (TypeError, ValueError) as error:
         raise UnrecordableResult(f"cannot record the value: {error}") from error
     if len(text) > VALUE_BYTES_MAX:
         raise UnrecordableResult(f"the value has {len(text)} bytes; keep data above 16 MiB in a file")
-    return encoded if type(encoded) is str else json.loads(text.decode())
+    return encoded, text
+
+
+def _recordable(value: object, encode: Encoder = None) -> Any:
+    """Return a value as a replay would see it."""
+    encoded, text = encode_value(value, encode)
+    return encoded if encoded is None or type(encoded) in (str, bool) else json.loads(text.decode())
 
 
 async def run_step(
@@ -107,6 +128,7 @@ async def run_step(
     *,
     shared: bool = False,
     code: object = None,
+    progress: StepProgress | None = None,
 ) -> Any:
     """Return the step's recorded result as a JSON value, calling `function` if there is none.
 
@@ -122,6 +144,7 @@ async def run_step(
     else:
         mutations = Mutations(scope.session, name, arguments or {})
     local = LocalStep(scope, request, function, retries, encode, mutations)
+    local.progress = progress
     call = Call("step", [name], local.run, suspends="backoff" in request, local=local)
     call.passive = not local.writes and "timeout" not in request
     if edits := scope.session.attribute_edits:
@@ -186,21 +209,26 @@ class LocalStep:
         self.abandoned = False
         # Whether this process has called the function.
         self.has_run = False
+        # The start of the first attempt, if the short path has made it.
+        self.progress: StepProgress | None = None
 
     async def run(self) -> Json:
         """Return the finished step."""
         while True:
-            self._request["token"] = os.urandom(8).hex()
+            progress, self.progress = self.progress, None
+            self._request["token"] = progress.token if progress else os.urandom(8).hex()
             self.attempt = self.outcome = None
             try:
-                step = await self._session.poll("step", self._request, _BEGUN)
-                if step["state"] != "RUNNING":
-                    return step
-                with self._scope.child(step["name"]) as inner:
-                    attempt = self.attempt = inner.attempt = Attempt(step)
+                if not (attempt := progress.attempt if progress else None):
+                    step = await self._session.poll("step", self._request, _BEGUN)
+                    if step["state"] != "RUNNING":
+                        return step
+                    attempt, progress = Attempt(step), None
+                with self._scope.child(attempt.name) as inner:
+                    self.attempt = inner.attempt = attempt
                     if self.writes:
                         inner.writer = attempt.name
-                    outcome = self.outcome = await self._execute(attempt)
+                    outcome = self.outcome = await self._execute(attempt, progress)
                 if "error" in outcome:
                     await self.record_changes()
                 step = await self._finish(attempt, outcome)
@@ -238,11 +266,11 @@ class LocalStep:
         outcome = self.outcome or self._failure(self.attempt, asyncio.CancelledError(), retry=True)
         await self._session.call("finish", outcome)
 
-    async def _execute(self, attempt: Attempt) -> Json:
+    async def _execute(self, attempt: Attempt, progress: StepProgress | None) -> Json:
         if self._session.output:
             self._session.output.end()
         try:
-            result = await self._result(attempt)
+            result = await self._result(attempt, progress)
         except Cancelled as error:
             await self._session.call("finish", self._failure(attempt, error, retry=True))
             raise
@@ -259,13 +287,14 @@ class LocalStep:
             )
         return attempt._outcome(result=result, **attempt._effects)
 
-    async def _result(self, attempt: Attempt) -> Any:
+    async def _result(self, attempt: Attempt, progress: StepProgress | None) -> Any:
         """Return the function's result together with its changes."""
         self.mutations.watch()
         self.has_run, edits = True, self._session.attribute_edits
         with edits.watching(self.mutations) if edits else nullcontext():
-            value = await self._call()
-        result = self.mutations.attach(_recordable(value, self._encode))
+            value = await (call_user(progress.outcome) if progress else self._call())
+        encode = None if progress and progress.is_encoded else self._encode
+        result = self.mutations.attach(_recordable(value, encode))
         return edits.attach(attempt.name, result) if edits else result
 
     async def _call(self) -> Any:

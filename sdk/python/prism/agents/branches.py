@@ -121,5 +121,7 @@ def current_branch() -> Branch:
     task = running_loop() and sys.modules["asyncio"].current_task()
     if task and (known := _tasks.get(task)):
         return known
-    thread: Branch = pool_branch() or vars(_local).setdefault("thread", Branch(None))
+    thread: Branch | None = pool_branch() or getattr(_local, "thread", None)
+    if not thread:
+        thread = _local.thread = Branch(None)
     return _tasks.setdefault(task, _TaskBranch(task, thread)) if task else thread

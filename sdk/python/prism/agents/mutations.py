@@ -30,7 +30,7 @@ from .interference import Interference
 from .lost_changes import UNKNOWN, LostChange, summarize
 from .session import WRAPPED_BYTES_MAX, Json, Session
 
-_CHANGES = "$prism.changes"
+CHANGES_KEY = "$prism.changes"
 # Beyond this number, a record lists the objects that hold the entries instead.
 _ENTRIES_MAX = 20
 # In place of an entry's fingerprint, these mark an edit that holds a dictionary's keys or an `Alias`.
@@ -43,7 +43,7 @@ _OVERWRITTEN = "other code changed the same entry before the step returned"
 
 def split_changes(step: str, recorded: Any) -> tuple[Any, Json | None]:
     """Return a step's result, and the record of its changes to its arguments."""
-    record = recorded.get(_CHANGES) if isinstance(recorded, dict) else None
+    record = recorded.get(CHANGES_KEY) if isinstance(recorded, dict) else None
     # Older SDKs and operators wrap nothing, so the key alone proves nothing.
     if isinstance(record, dict) and record.get("step") == digest(step):
         return recorded["result"], record
@@ -109,7 +109,7 @@ class Mutations:
         self._executed, self._lost, self._replaced = True, {}, []
         edits = self._edits()
         # A result with the reserved key is wrapped too, so that outside data never counts as changes.
-        is_reserved = isinstance(result, dict) and _CHANGES in result
+        is_reserved = isinstance(result, dict) and CHANGES_KEY in result
         if edits and len(dumps([result, edits])) > WRAPPED_BYTES_MAX:
             self._lose(self._changes(), "it exceeds 16 MiB")
             edits = []
@@ -118,7 +118,7 @@ class Mutations:
         facts = {name: fact for name, fact in facts.items() if fact}
         if not (facts or is_reserved):
             return result
-        return {"result": result, _CHANGES: {"step": digest(self.step), self._FIELD: edits, **facts}}
+        return {"result": result, CHANGES_KEY: {"step": digest(self.step), self._FIELD: edits, **facts}}
 
     def _changes(self) -> list[Change]:
         return list(self._snapshot.changes(with_order=True)) if self._snapshot else []

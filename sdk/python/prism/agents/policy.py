@@ -13,6 +13,8 @@ if TYPE_CHECKING:
 
 Duration = Union[str, float, "timedelta"]
 
+# The options that `prepare` converts.
+POLICY_OPTIONS = ("timeout", "backoff", "on_exhausted")
 _UNITS = {"ms": 0.001, "": 1, "s": 1, "m": 60, "h": 3600, "d": 86400}
 
 
@@ -40,7 +42,7 @@ def seconds(accepted: str | float) -> float:
 
 def prepare(session: Session, request: Json) -> None:
     """Convert a request's options to the form that this cluster accepts."""
-    for option in ("timeout", "backoff", "on_exhausted"):
+    for option in POLICY_OPTIONS:
         if (value := request.pop(option, None)) is not None:
             session.require_replay(f"the option `{option}`")
             if option == "backoff" and not isinstance(value, dict):

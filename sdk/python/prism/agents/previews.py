@@ -14,8 +14,10 @@ _encode = json.JSONEncoder(ensure_ascii=False).encode
 
 def preview(arguments: Mapping[str, object]) -> str:
     """Return compact JSON that may be cut off. The cost does not grow with the arguments."""
+    if not arguments:
+        return ""
     text = ""
-    for count, piece in enumerate(_pieces(arguments) if arguments else ()):
+    for count, piece in enumerate(_pieces(arguments)):
         text += piece
         if len(text) >= _CHARS_MAX or count >= _PIECES_MAX:
             break

@@ -30,6 +30,7 @@ if TYPE_CHECKING:
 
 _ESCAPES = {code: f"%{code:02X}" for code in (*b"%/@#", *range(32), *range(127, 160))}
 _LABEL_BYTES_MAX = 80
+_NO_ARGUMENTS = digest({})
 _CURRENT: ContextVar[Scope | None] = ContextVar("prism_scope", default=None)
 _naming = threading.Lock()
 _connecting = threading.Lock()
@@ -144,8 +145,9 @@ class Scope:
 
     def identify(self, label: str, inputs: object) -> str:
         """Return the digest for a call's name."""
+        hashed = _NO_ARGUMENTS if type(inputs) is dict and not inputs else digest(inputs)
         return self.session.history.digests.select(
-            label, digest(inputs), inputs, lambda hashed: self.qualify(labelled(label, hashed))
+            label, hashed, inputs, lambda other: self.qualify(labelled(label, other))
         )
 
     def request(self, label: str, inputs: object, name: str | None = None, *, ordered: bool = False) -> Json:
@@ -280,7 +282,7 @@ def is_cleanup() -> bool:
 
 def reading_scope() -> Scope:
     """Return the scope of the calling code, which may be a read-only method."""
-    return _CURRENT.get() or thread_root(threading.current_thread()) or hosted_root()
+    return _CURRENT.get() or thread_root(threading.current_thread()) or _hosted or hosted_root()
 
 
 def current() -> Scope:

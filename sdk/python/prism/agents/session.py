@@ -40,6 +40,7 @@ VALUE_BYTES_MAX = 16 << 20
 WRAPPED_BYTES_MAX = VALUE_BYTES_MAX - 200
 _BODY_BYTES_MAX = VALUE_BYTES_MAX + (1 << 20)
 _POLL_SECONDS_MIN = 0.2
+_parse: Callable[[str], tuple[Json, int]] = json.JSONDecoder().raw_decode
 
 
 class Transport(Protocol):
@@ -53,6 +54,11 @@ class Session:
 
     def __init__(self, transport: Transport, prefix: str = "/v1/", query: str = "") -> None:
         self._transport, self._prefix, self._query = transport, prefix, query
+        self._post_blocking: Callable[[str, bytes], tuple[int, bytes | bytearray]] = (
+            transport.post_blocking
+            if isinstance(transport, SocketTransport)
+            else lambda path, body: block(transport.post(path, body))
+        )
         self.external = bool(query)
         # `prism.testing` replaces these, because it runs several agents in one process.
         self.environ: Mapping[str, str] = os.environ
@@ -177,6 +183,17 @@ class Session:
             self.stopping = True
             self.cancelled |= isinstance(error, Cancelled)
             raise
+
+    def try_call(self, name: str, request: bytes) -> Json:
+        """Send a call once, and block. An empty reply means that it must be sent again with `call`."""
+        is_checked = self.guard or self.change_checks or self._halted or self.journal
+        if is_checked or self.cancellations.unsent or self.history.queued or len(request) > _BODY_BYTES_MAX:
+            return {}
+        try:
+            status, content = self._post_blocking(self._prefix + name + self._query.rstrip("?&"), request)
+        except OSError:
+            return {}
+        return _parse(content.decode())[0] if status == 200 else {}
 
     async def report_queued_steps(self) -> None:
         """Prism would hold a new call for these steps, while their requests wait for that call."""

@@ -9,8 +9,9 @@ from typing import TYPE_CHECKING, Any, Literal, TypedDict, TypeVar, overload
 
 from .._dual import Operation, block, is_async
 from ..errors import UsageError
-from .attempt import Attempt, run_step
+from .attempt import Attempt, StepProgress, run_step
 from .functions import declare, define
+from .plain_steps import RequestEncoder, is_plain, run_plain
 from .policy import Backoff, Duration
 from .previews import preview
 from .scope import PROGRAM_PACKAGES, Scope, current
@@ -77,18 +78,21 @@ def step(function: Any = None, /, **options: Unpack[StepOptions]) -> Any:
     name, ignore = options.pop("name", None), options.pop("ignore", ())
     retry_on = options.pop("retry_on", (Exception,))
     previewed = options.pop("preview", True)
+    requests = RequestEncoder()
     define(signature.name, name)
     PROGRAM_PACKAGES.add(str(getattr(function, "__module__", "")).partition(".")[0])
 
-    async def run(scope: Scope, request: Json, inputs: Json, body: Callable[[], Any]) -> Any:
+    def encode(value: Any) -> Any:
+        return signature.encode("return", value, shared=False)
+
+    def retries(error: Exception) -> bool:
+        return isinstance(error, retry_on)
+
+    async def run(
+        scope: Scope, request: Json, inputs: Json, body: Callable[[], Any], begun: StepProgress | None = None
+    ) -> Any:
         signature.hint("return")  # A bad hint must fail before the effect.
-
-        def encode(value: Any) -> Any:
-            return signature.encode("return", value, shared=False)
-
-        result = await run_step(
-            scope, request, body, lambda error: isinstance(error, retry_on), encode, inputs, code=function
-        )
+        result = await run_step(scope, request, body, retries, encode, inputs, code=function, progress=begun)
         return signature.decode("return", result)
 
     # Not `async def`: the calling task names the step, before `gather` or `wait_for` moves it to another.
@@ -106,7 +110,12 @@ def step(function: Any = None, /, **options: Unpack[StepOptions]) -> Any:
         if request["name"] not in scope.session.history.sequences:
             request["preview"] = preview(inputs) if previewed else ""
         declare(scope.session, request)
-        work = run(scope, request, inputs, lambda: function(*args, **kwargs))
+        body, begun = functools.partial(function, *args, **kwargs), None
+        if not asynchronous and is_plain(scope, request, inputs):
+            signature.hint("return")
+            if type(begun := run_plain(scope, request, requests, body, encode)) is not StepProgress:
+                return signature.decode("return", begun)
+        work = run(scope, request, inputs, body, begun)
         return work if asynchronous else block(work)
 
     if asynchronous and sys.version_info >= (3, 12):

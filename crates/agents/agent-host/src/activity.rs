@@ -84,6 +84,13 @@ impl RunActivity {
         (!names.is_empty()).then(|| names.into_iter().cloned().collect())
     }
 
+    /// Whether the program does nothing but finish this step, apart from waiting for others.
+    pub fn is_alone(&self, name: &str) -> bool {
+        self.steps.len() == 1
+            && self.steps.get(name).is_some_and(|it| it.command.is_none())
+            && self.calls.values().filter(|it| it.is_none()).count() == 1
+    }
+
     /// Whether the directory may hold writes of a step whose outcome is about to be recorded.
     pub fn has_pending_commit(&self) -> bool {
         self.steps.values().any(|step| step.committing)

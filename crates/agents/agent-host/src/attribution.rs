@@ -41,6 +41,14 @@ impl HostedRun {
         }
     }
 
+    /// The open turn, if the step is in that turn's fiber.
+    pub fn turn_of_new_step(&self, name: &str) -> Option<u64> {
+        let turn = self.turn.lock();
+        let turn = turn.as_ref()?;
+        let fiber = turn.receive.rsplit_once('/');
+        (turn.open).filter(|_| fiber.is_none_or(|(fiber, _)| is_inside(name, fiber)))
+    }
+
     pub fn call_context(&self) -> CallContext {
         let turn = self.turn.lock().as_ref().and_then(|it| it.open);
         context_of(self.config.agent, turn, &self.activity.borrow())

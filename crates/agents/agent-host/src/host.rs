@@ -106,6 +106,7 @@ impl AgentHost {
         };
         run.exited.cancel();
         let report = async {
+            run.settle_ticket().await;
             run.report_cpu(cpu).await;
             if success {
                 run.complete_after_exit().await;

@@ -52,16 +52,19 @@ impl HostedRun {
         call: &HostCall,
         directory: Option<BlobRef>,
     ) -> Result<HostReply, Rejection> {
+        let (ticket, exchange) = self.ticket_request(call);
         let request = HostRequest {
+            ticket,
             agent: self.config.agent,
             instance: self.config.instance,
             fence: self.config.fence,
             call: call.clone(),
             directory,
             secrets: Some(self.secrets_for(call)),
+            replayed: None,
         };
         let reply = self.leader.call(request).await?;
-        let reply = self.learn_secrets(reply)?;
+        let reply = self.learn_secrets(self.take_ticket(&exchange, reply))?;
         self.follow_turn(call, &reply);
         Ok(reply)
     }
@@ -132,7 +135,10 @@ pub(crate) fn program_reply(reply: HostReply) -> Result<Option<AgentReply>, Reje
         HostReply::Program(reply) => Ok(Some(*reply)),
         HostReply::Done => Ok(Some(AgentReply::Done)),
         HostReply::Held => Ok(None),
-        HostReply::Status(_) | HostReply::Unmasked(..) => Err(unexpected_reply()),
+        HostReply::Status(_)
+        | HostReply::Ticketed(_)
+        | HostReply::Unmasked(..)
+        | HostReply::Prefetched(_) => Err(unexpected_reply()),
     }
 }
 

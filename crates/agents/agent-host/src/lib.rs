@@ -19,6 +19,8 @@ mod masking;
 mod monitor;
 mod oversized;
 mod ports;
+mod replay_cache;
+mod replay_link;
 mod run;
 mod save;
 mod sdk;
@@ -26,6 +28,8 @@ mod server;
 mod step_files;
 mod stream;
 mod threads;
+mod ticket_file;
+mod tickets;
 mod timeouts;
 mod warnings;
 

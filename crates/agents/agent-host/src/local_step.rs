@@ -43,7 +43,10 @@ impl HostedRun {
                 format!("host-{}", now.unwrap_or_default().as_nanos())
             });
             let needs_permit = step.writes == Some(true) && !is_open;
-            let (view, permit) = self.begin_with_retries(step.clone(), needs_permit).await?;
+            let (view, permit) = match self.begin_on_ticket(&step) {
+                Some(view) => (view, None),
+                None => Box::pin(self.begin_with_retries(step.clone(), needs_permit)).await?,
+            };
             self.apply_deferred(&view).await?;
             if view.state != StepState::Running {
                 return Ok((view, None));
@@ -142,6 +145,7 @@ impl HostedRun {
             _ if open.is_none() => self.send(&call).await,
             _ => self.save_if_changed_and_send(&name, &call).await,
         };
+        self.watch_tickets();
         let view = reply.and_then(program_reply).and_then(step_of);
         if matches!(&view, Ok(view) if view.state != StepState::Running) {
             self.activity
@@ -149,15 +153,19 @@ impl HostedRun {
         } else {
             self.update_step(&name, |step| step.committing = false);
         }
-        view
+        view.map(|view| with_sent_result(view, call))
     }
 
     /// Restores the open turn and steps that began before the daemon restarted.
     pub async fn adopt_steps(&self) {
         let mut backoff = Resends::default();
+        let mut settled = None;
         let status = loop {
             match self.status().await {
-                Ok(status) => break status,
+                Ok(status) => match status.ticket.filter(|it| Some(*it) != settled) {
+                    Some(number) => self.adopt_ticket(*settled.insert(number)).await,
+                    None => break status,
+                },
                 Err(error) if matches!(error.reason, Reason::Fenced | Reason::NotFound) => return,
                 Err(error) => backoff.wait(self.config.agent, error.to_string()).await,
             }
@@ -248,4 +256,16 @@ impl HostedRun {
             tracing::warn!(agent = %self.config.agent, %error, "cannot flush a step's stream");
         }
     }
+}
+
+/// The leader omits a result that equals the one it was sent, which the program may not have seen.
+fn with_sent_result(mut step: StepView, call: HostCall) -> StepView {
+    if let HostCall::Program(call) = call
+        && let AgentCall::Finish(finish) = *call
+        && step.state == StepState::Completed
+    {
+        step.result
+            .get_or_insert_with(|| finish.result.unwrap_or_default());
+    }
+    step
 }

@@ -17,7 +17,10 @@ use tokio_util::sync::CancellationToken;
 use crate::activity::RunActivity;
 use crate::check_speed::CheckSpeed;
 use crate::limits::RunLimits;
+use crate::replay_link::ReplayLink;
 use crate::stream::StreamFiles;
+use crate::ticket_file::TicketFile;
+use crate::tickets::RunTickets;
 use crate::{LeaderLink, RunSandbox, server};
 
 /// Describes a run to the host.
@@ -55,6 +58,7 @@ pub(crate) struct HostedRun {
     pub mask: parking_lot::Mutex<Arc<SecretMask>>,
     pub activity: watch::Sender<RunActivity>,
     pub turn: parking_lot::Mutex<Option<TurnStatus>>,
+    pub tickets: parking_lot::Mutex<RunTickets>,
     /// One permit, held by the open step that declared writes or by a save outside a step.
     pub writer: Arc<Semaphore>,
     /// Locked from a capture until its commit, so that versions commit in order.
@@ -99,9 +103,10 @@ impl HostedRun {
         Arc::new(Self {
             mask: Arc::new(SecretMask::new(config.sandbox.secret_patterns())).into(),
             config,
-            leader,
+            leader: Arc::new(ReplayLink::new(leader)),
             activity: watch::Sender::new(RunActivity::default()),
             turn: None.into(),
+            tickets: RunTickets::new(TicketFile::new(command_dir.with_file_name("ticket"))).into(),
             writer: Arc::new(Semaphore::new(1)),
             directory: Arc::new(Mutex::new(AgentDirectory::adopt(directory_options.clone()))),
             directory_options,

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
 use prism_agent_host::{CommandOutput, LeaderLink, RunSandbox, SandboxCommand};
-use prism_agents::BlobRef;
+use prism_agents::{BlobRef, JournalNames, StepTicket};
 use prism_api::agent::{Action, AgentCall, AgentReply, StepState};
 use prism_protocol::{
-    BoxFuture, HostCall, HostReply, HostRequest, OpenStep, RunStatus, TurnStatus,
+    BoxFuture, HostCall, HostReply, HostRequest, OpenStep, RunStatus, TicketGrant, TurnStatus,
 };
 use prism_types::agent::StepAttempt;
 use prism_types::{Id, Millis, Reason, Rejection};
@@ -24,8 +24,13 @@ pub struct Journal {
     pub supports_turns: bool,
     /// The `receive` of the only turn, which has its message at once.
     pub turn_receive: Option<String>,
+    /// The number of the ticket that the host holds.
+    pub ticket: Option<u64>,
+    /// By default, no ticket expires during a test.
+    pub ticket_life: Option<Millis>,
     /// The secrets that came with the last call.
     pub secrets: Vec<Vec<u8>>,
+    pub recording: crate::replays::RecordedJournal,
     /// Replaces every answer while it is set.
     pub outage: Option<Result<HostReply, Rejection>>,
 }
@@ -46,8 +51,39 @@ impl Journal {
         if let Some(answer) = &self.outage {
             return answer.clone();
         }
+        if let Some(reply) = self.recording.answer(&request) {
+            return Ok(reply);
+        }
         self.directory = request.directory.or(self.directory);
-        Ok(match request.call {
+        let ticket = request.ticket.unwrap_or_default();
+        if self
+            .ticket
+            .take_if(|it| Some(*it) == ticket.spent)
+            .is_some()
+            && let Some(step) = ticket.step
+        {
+            self.apply(AgentCall::Step(Box::new(step.call)));
+        }
+        let reply = self.reply_to(request.call)?;
+        if !ticket.renews {
+            return Ok(reply);
+        }
+        let mut names = JournalNames::default();
+        self.steps.keys().for_each(|name| names.insert(name));
+        Ok(HostReply::Ticketed(Box::new(TicketGrant {
+            reply,
+            life: self.ticket_life.unwrap_or(Millis::DAY),
+            names: ticket.needs_names.then_some(names),
+            ticket: StepTicket {
+                number: *self.ticket.insert(self.calls.len() as u64),
+                is_usable: true,
+                stashes: Vec::new(),
+            },
+        })))
+    }
+
+    fn reply_to(&mut self, call: HostCall) -> Result<HostReply, Rejection> {
+        Ok(match call {
             HostCall::Program(call) | HostCall::Oversized(call) => {
                 HostReply::Program(Box::new(self.apply(*call)))
             }
@@ -72,6 +108,7 @@ impl Journal {
                     ignore: Vec::new(),
                     keep_warm: self.keep_warm,
                     open_steps,
+                    ticket: self.ticket,
                     turn: self.turn_receive.clone().map(|receive| TurnStatus {
                         receive,
                         open: Some(1),

@@ -9,5 +9,7 @@ mod commands;
 mod fakes;
 mod fixture;
 mod freezes;
+mod replays;
 mod saves;
+mod tickets;
 mod writers;

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use prism_agents::{
     AgentCommand, BeginStep, BlobRef, Caller, CommandReply, Digest, FinishStep, OnCrash,
-    ProgramCall, StepAction, StepResult, Text,
+    ProgramCall, StepAction, StepOptions, StepResult, Text,
 };
 use prism_api::agent::{
-    self as api, Action, AgentCall, AgentReply, FinishBody, StashReply, StepCall, WaitBody,
+    self as api, Action, AgentCall, AgentReply, FinishBody, Json, StashReply, StepCall, WaitBody,
     turns_unsupported,
 };
 use prism_state::State;
@@ -19,6 +19,9 @@ use crate::service::invalid;
 use crate::{AgentService, CallContext, Result, actions, step_options, views};
 
 type CallResult = Result<Option<AgentReply>>;
+
+/// The result of a `finish` call, as it is stored and as the program sent it.
+type SentResult = Option<(StepResult, Json)>;
 
 impl AgentService {
     /// Serves a call, and commits the durable version `directory` with it. `None` means that the
@@ -132,23 +135,8 @@ impl AgentService {
             Some(action) => Box::pin(self.to_action(context, action)).await?,
             None => StepAction::Local,
         };
-        let begin = Box::new(BeginStep {
-            name: step.name.as_str().into(),
-            input: input_digest(context, step),
-            preview: preview(context, step),
-            token: step.token.as_deref().map(Text::from),
-            stash: step.stash,
-            replay: crate::replays::options(step),
-            on_crash: match step.on_crash {
-                api::OnCrash::Park => OnCrash::Park,
-                api::OnCrash::Retry => OnCrash::Retry,
-            },
-            max_attempts: step.max_attempts,
-            cleanup: step.cleanup,
-            writes: step.writes,
-            options,
-            action,
-        });
+        let input = input_digest(context, step);
+        let begin = Box::new(begin_step(context, step, input, options, action));
         let job = match &step.action {
             Some(Action::Job(spec) | Action::Sweep(spec)) => Some(spec),
             _ => None,
@@ -167,6 +155,22 @@ impl AgentService {
         error_code: Reason,
         directory: Option<BlobRef>,
     ) -> CallResult {
+        let (finish, sent) = self
+            .finish_step(context, body, error_code, directory)
+            .await?;
+        let command = AgentCommand::Program(context.caller, ProgramCall::Finish(Box::new(finish)));
+        let reply = self.propose(command).await?;
+        self.finish_reply(context, reply, sent).await
+    }
+
+    /// Stores the values of a `finish` call.
+    pub(crate) async fn finish_step(
+        &self,
+        context: &CallContext,
+        body: FinishBody,
+        error_code: Reason,
+        directory: Option<BlobRef>,
+    ) -> Result<(FinishStep, SentResult)> {
         let store = self.payloads_of(context);
         self.check_writes(context, &body).await?;
         let (result, usage) = (
@@ -187,7 +191,7 @@ impl AgentService {
             None => store.store_outcome(&result).await?,
         };
         let sent = outcome.clone().ok().map(StepResult::Value);
-        let mut finish = Box::new(FinishStep {
+        let mut finish = FinishStep {
             name: body.name.into(),
             attempt: body.attempt,
             effect_key: body
@@ -203,25 +207,33 @@ impl AgentService {
             set: Vec::new(),
             send: Vec::new(),
             directory,
-        });
+        };
         for set in body.set.unwrap_or_default() {
             finish.set.push(actions::key_write(store, &set).await?);
         }
         for send in body.send.unwrap_or_default() {
             finish.send.push(actions::message(store, &send).await?);
         }
-        match self
-            .propose(AgentCommand::Program(
-                context.caller,
-                ProgramCall::Finish(finish),
-            ))
-            .await?
-        {
+        Ok((finish, sent.map(|stored| (stored, result))))
+    }
+
+    pub(crate) async fn finish_reply(
+        &self,
+        context: &CallContext,
+        reply: CommandReply,
+        sent: SentResult,
+    ) -> CallResult {
+        match (reply, sent) {
             // Avoids reading back the blob that was just written.
-            CommandReply::Step(step) if sent.is_some() && step.result == sent => {
-                Ok(Some(AgentReply::Step(views::step(&step, Some(result)))))
+            (CommandReply::Step(step), Some((stored, result)))
+                if step.result.as_ref() == Some(&stored) =>
+            {
+                // A host has kept the result, and adds it to the reply.
+                let is_echoed = context.secrets.is_none() || context.has_older_host;
+                let result = is_echoed.then_some(result);
+                Ok(Some(AgentReply::Step(views::step(&step, result))))
             }
-            reply => self.to_reply(context, reply).await,
+            (reply, _) => Box::pin(self.to_reply(context, reply)).await,
         }
     }
 
@@ -255,6 +267,32 @@ impl AgentService {
             }
             reply => self.to_reply(context, reply).await,
         }
+    }
+}
+
+pub(crate) fn begin_step(
+    context: &CallContext,
+    step: &StepCall,
+    input: Digest,
+    options: StepOptions,
+    action: StepAction,
+) -> BeginStep {
+    BeginStep {
+        name: step.name.as_str().into(),
+        input,
+        preview: preview(context, step),
+        token: step.token.as_deref().map(Text::from),
+        stash: step.stash,
+        replay: crate::replays::options(step),
+        on_crash: match step.on_crash {
+            api::OnCrash::Park => OnCrash::Park,
+            api::OnCrash::Retry => OnCrash::Retry,
+        },
+        max_attempts: step.max_attempts,
+        cleanup: step.cleanup,
+        writes: step.writes,
+        options,
+        action,
     }
 }
 

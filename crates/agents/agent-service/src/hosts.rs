@@ -57,6 +57,7 @@ impl AgentService {
             instance: Some(request.instance),
         };
         let namespace = self.verify(node, caller).await?;
+        self.note_replayed(caller, &request).await;
         let committed = |s: &State| current_run(s, node, caller).map(|agent| agent.directory);
         if let Some(version) = directory {
             let committed = self.control.read(committed).await?;
@@ -64,12 +65,12 @@ impl AgentService {
             let stored = blobs
                 .make_version_durable(&namespace, version, committed)
                 .await;
-            self.blocked.observe(
+            let bytes = self.blocked.observe(
                 caller,
                 SavedItem::Directory,
                 stored.map_err(Rejection::from),
             )?;
-            self.charge_directory(caller, &namespace, version).await?;
+            self.charge_directory(caller, &namespace, bytes).await?;
         }
         // With an older data format, the host has masked the values.
         let can_seal = self.supports_turns().await;
@@ -87,21 +88,21 @@ impl AgentService {
             secrets: Some(secrets.clone()),
             has_older_host,
         };
-        let reply = self
-            .answer_host(node, context, request.call, directory)
-            .await?;
-        let revealed = std::mem::take(&mut *secrets.revealed.0.lock());
-        Ok(match reply {
-            HostReply::Program(reply) if !revealed.is_empty() && !has_older_host => {
-                let revealed = revealed.into_iter().map(|it| RedactedBytes(it.into()));
-                HostReply::Unmasked(reply, revealed.collect())
+        let call = request.call;
+        let reply = match request.ticket.filter(|_| can_seal) {
+            Some(ticket) => {
+                Box::pin(self.answer_with_ticket(node, context, call, directory, *ticket)).await?
             }
-            reply => reply,
-        })
+            None => self.answer_host(node, context, call, directory).await?,
+        };
+        let revealed = std::mem::take(&mut *secrets.revealed.0.lock());
+        let revealed = revealed.into_iter().filter(|_| !has_older_host);
+        let revealed = Vec::from_iter(revealed.map(|it| RedactedBytes(it.into())));
+        Ok(with_secrets(reply, revealed))
     }
 
     /// `directory` is already durable.
-    async fn answer_host(
+    pub(crate) async fn answer_host(
         &self,
         node: NodeId,
         context: CallContext,
@@ -143,7 +144,11 @@ impl AgentService {
             HostCall::TimedOut { step } => {
                 AgentCommand::Program(caller, ProgramCall::TimeOut(step.into()))
             }
-            HostCall::Status => return self.control.read(|s| status(s, node, &context)).await,
+            HostCall::Prefetch { steps } => return Box::pin(self.prefetch(&context, &steps)).await,
+            HostCall::Status => {
+                let reply = self.control.read(|s| status(s, node, &context)).await?;
+                return Box::pin(self.readable_status(&context, reply)).await;
+            }
             HostCall::Suspend { awaited } => {
                 let awaited = texts(awaited);
                 AgentCommand::Program(caller, ProgramCall::Suspend { awaited, directory })
@@ -152,6 +157,7 @@ impl AgentService {
                 let awaited = texts(awaited);
                 AgentCommand::Program(caller, ProgramCall::Freeze { awaited, directory })
             }
+            HostCall::Ticket => return Ok(HostReply::Done),
             HostCall::Thaw => AgentCommand::Program(caller, ProgramCall::Thaw),
             HostCall::Usage { cpu } => AgentCommand::Program(caller, ProgramCall::ReportCpu(cpu)),
             HostCall::DataLost { message } => {
@@ -204,8 +210,20 @@ impl AgentService {
     }
 }
 
-fn host_reply(reply: Option<AgentReply>) -> HostReply {
+pub(crate) fn host_reply(reply: Option<AgentReply>) -> HostReply {
     reply.map_or(HostReply::Held, |reply| HostReply::Program(Box::new(reply)))
+}
+
+fn with_secrets(reply: HostReply, revealed: Vec<RedactedBytes>) -> HostReply {
+    match reply {
+        _ if revealed.is_empty() => reply,
+        HostReply::Program(reply) => HostReply::Unmasked(reply, revealed),
+        HostReply::Ticketed(mut grant) => {
+            grant.reply = with_secrets(grant.reply, revealed);
+            HostReply::Ticketed(grant)
+        }
+        reply => reply,
+    }
 }
 
 fn current_run(state: &State, node: NodeId, caller: Caller) -> Result<&Arc<AgentRecord>> {
@@ -236,6 +254,7 @@ fn status(state: &State, node: NodeId, context: &CallContext) -> Result<HostRepl
     Ok(HostReply::Status(RunStatus {
         directory: agent.directory,
         keep_warm: state.agent_keep_warm(agent),
+        ticket: agent.run.as_ref().and_then(|run| run.ticket),
         turn: receive.filter(|_| knows_turns).map(|name| TurnStatus {
             receive: name.to_owned(),
             open: state.agents().open_turn_number(agent),

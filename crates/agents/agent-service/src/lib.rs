@@ -10,6 +10,7 @@ mod blocked_saves;
 mod calls;
 mod files;
 mod hosts;
+mod inline_budget;
 #[doc(hidden)]
 pub mod internals;
 mod job_steps;
@@ -17,6 +18,7 @@ mod journal;
 mod long_poll;
 mod methods;
 mod payloads;
+mod prefetch;
 mod queries;
 mod replays;
 mod rights;
@@ -25,6 +27,7 @@ mod sealing;
 mod service;
 mod stashes;
 mod step_options;
+mod tickets;
 mod turns;
 pub mod views;
 

@@ -1,7 +1,7 @@
 //! Calls from the node that hosts an agent's run to the leader. Every call is idempotent.
 
-use prism_agents::BlobRef;
-use prism_api::agent::{AgentCall, AgentReply};
+use prism_agents::{BlobRef, Digest, JournalNames, StepTicket};
+use prism_api::agent::{AgentCall, AgentReply, StepView};
 use prism_types::agent::StepAttempt;
 use prism_types::{AgentId, InstanceId, Millis};
 use serde::{Deserialize, Serialize};
@@ -25,6 +25,53 @@ pub struct HostRequest {
     /// predates data format 5, and has masked them itself.
     #[serde(default)]
     pub secrets: Option<Vec<RedactedBytes>>,
+    /// Needs data format 5.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ticket: Option<Box<TicketRequest>>,
+    /// The prefetched steps that the host has replayed, in order, until a reply confirms them. `None`
+    /// means that the host knows of no prefetch, as after a restart. Needs data format 5.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replayed: Option<Vec<String>>,
+}
+
+/// Spends a [`StepTicket`] before a call, or requests one with a `finish` call.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct TicketRequest {
+    /// The number of the ticket that the host has used or returns.
+    pub spent: Option<u64>,
+    /// The step that started on that ticket.
+    pub step: Option<TicketedStep>,
+    /// Whether the host wants a new ticket.
+    pub renews: bool,
+    /// Whether that ticket needs [`TicketGrant::names`].
+    pub needs_names: bool,
+}
+
+// A backoff's factor is the only float, and JSON has no NaN.
+impl Eq for TicketRequest {}
+
+/// A local step that has started without the leader's knowledge.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct TicketedStep {
+    /// The program's request, without its input.
+    pub call: prism_api::agent::StepCall,
+    /// The digest of the canonical input.
+    pub input: Digest,
+    /// How long the step has been running.
+    pub age: Millis,
+}
+
+/// The answer to a `finish` call whose commit has granted a ticket.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TicketGrant {
+    /// The answer without the ticket.
+    pub reply: HostReply,
+    /// The ticket.
+    pub ticket: StepTicket,
+    /// How long the host may keep the ticket, or keep its step from the leader.
+    pub life: Millis,
+    /// The steps that must not start on a ticket, because the journal has them.
+    pub names: Option<JournalNames>,
 }
 
 /// The operation of a [`HostRequest`].
@@ -85,6 +132,13 @@ pub enum HostCall {
         /// The cause.
         message: String,
     },
+    /// Reads recorded steps, for the host to replay. Needs data format 5.
+    Prefetch {
+        /// The names, starting with the step that is needed first.
+        steps: Vec<String>,
+    },
+    /// Only carries [`HostRequest::ticket`].
+    Ticket,
     /// Reports a local step that has exceeded its timeout. The leader then ends the run.
     TimedOut {
         /// The step.
@@ -106,7 +160,25 @@ pub enum HostReply {
     /// An answer for the program that contains these secrets. They may have been rotated since, so
     /// the host must add them to its mask.
     Unmasked(Box<AgentReply>, Vec<RedactedBytes>),
+    /// An answer to a request that asked for a ticket.
+    Ticketed(Box<TicketGrant>),
+    /// The answer to [`HostCall::Prefetch`], for as many of the names as fit. `None` stands for a
+    /// step that only the leader can replay.
+    Prefetched(Vec<Option<RecordedStep>>),
 }
+
+/// A finished step that the host may replay without the leader.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct RecordedStep {
+    /// The short digest of the canonical input and action.
+    pub input: u64,
+    /// The stash number of the step's fiber when the step began.
+    pub stash: u64,
+    /// The reply to a request with that input.
+    pub view: StepView,
+}
+
+impl Eq for RecordedStep {}
 
 /// The committed state that a host needs to start or adopt a run.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -130,6 +202,9 @@ pub struct RunStatus {
     /// Present if the program has requested a turn. Needs data format 5.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub turn: Option<TurnStatus>,
+    /// The number of the ticket that the run holds. Needs data format 5.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ticket: Option<u64>,
 }
 
 /// The turn that a program is in, or waits for.

@@ -64,7 +64,9 @@ impl TestLink {
 
 fn request(size: u64) -> HostRequest {
     HostRequest {
+        ticket: None,
         secrets: None,
+        replayed: None,
         agent: AgentId(Id(1)),
         instance: InstanceId(Id(2)),
         fence: size,

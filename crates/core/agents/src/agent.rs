@@ -135,6 +135,9 @@ pub struct AgentRecord {
     /// How often a resume has extended the full journal.
     #[serde(rename = "je", default, skip_serializing_if = "is_default")]
     pub journal_extensions: u8,
+    /// Whether a run ended with a ticket, on which it may have started a step that has no record.
+    #[serde(rename = "lt", default, skip_serializing_if = "is_default")]
+    pub lost_ticket: bool,
     /// The numbers of dependent records.
     #[serde(rename = "k", default, skip_serializing_if = "is_default")]
     pub counts: RecordCounts,
@@ -253,6 +256,9 @@ pub struct AgentRun {
     /// When the idle process was frozen. It has saved its directory and uses no wall time.
     #[serde(rename = "fz", default, skip_serializing_if = "is_default")]
     pub frozen: Option<TimeMs>,
+    /// The number of the [`crate::StepTicket`] that the host holds. Needs data format 5.
+    #[serde(rename = "tk", default, skip_serializing_if = "is_default")]
+    pub ticket: Option<u64>,
     /// Whether the process must stop now.
     #[serde(rename = "s", default, skip_serializing_if = "is_default")]
     pub stopping: bool,

@@ -91,6 +91,8 @@ pub enum AgentCommand {
     Archive(BlobRef, Arc<JournalArchive>),
     /// Loads archived journal records from this blob back into memory.
     Unarchive(BlobRef, Arc<JournalArchive>),
+    /// Replaces inline results with their places in this blob, which durably holds the pack.
+    PackResults(BlobRef, Arc<crate::ResultPack>),
     /// Replaces finished turns with the archive that durably holds them.
     ArchiveTurns(Arc<crate::TurnArchive>),
     /// Records that the key with this ID encrypts masked values.
@@ -214,6 +216,8 @@ pub enum CommandReply {
     Key(KeyResult),
     /// A type's current version, and whether the command changed the type.
     Deployed(u32, bool),
+    /// A finished step, and the ticket for the next one.
+    Ticketed(Arc<StepRecord>, crate::StepTicket),
 }
 
 /// The effect of an accepted command.

@@ -20,6 +20,7 @@ mod files;
 mod invariant;
 pub mod limits;
 mod name;
+mod pack;
 mod payload;
 mod policy;
 mod program_call;
@@ -31,6 +32,7 @@ mod result;
 mod status;
 mod step;
 mod table;
+mod tickets;
 mod turn;
 mod types;
 
@@ -45,7 +47,8 @@ pub use command::{
 pub use decide::decide;
 pub use files::{AgentFiles, FileReport};
 pub use name::Text;
-pub use payload::{BlobKind, BlobRef, MaskedPayload, Payload};
+pub use pack::{PackingRound, ResultPack};
+pub use payload::{BlobKind, BlobRef, MaskedPayload, PackedText, Payload};
 pub use policy::{Backoff, StepOptions, StepPolicy};
 pub use prism_types::agent::{AgentName, Budget, Usage};
 pub use prism_types::{AgentId, Digest};
@@ -60,6 +63,7 @@ pub use result::{ApprovalAnswer, ApprovalOutcome, KeyResult, StepError, StepResu
 pub use status::{AgentCause, AgentPhase, AgentReason, AgentState};
 pub use step::{OnCrash, StepKind, StepRecord, StepState, StepWait};
 pub use table::AgentTable;
+pub use tickets::{JournalNames, SpentTicket, StepTicket, TicketCall};
 pub use turn::{AgentTurns, OpenTurn, PendingUpgrade, TurnArchive, TurnRecord};
 pub use types::{
     AgentType, AgentTypeCommand, KeyedCall, NewVersion, RolloutHalt, RolloutPlan, ScheduleFiring,

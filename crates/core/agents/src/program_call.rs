@@ -30,6 +30,8 @@ pub enum ProgramCall {
     Begin(Box<BeginStep>),
     /// Records the outcome of a local step. Replies `Step`.
     Finish(Box<FinishStep>),
+    /// Spends a ticket, and may finish a step. It then replies `Step` or `Ticketed`.
+    Ticket(Box<crate::TicketCall>),
     /// Replies with the `Step` that finished first and marks it delivered, or `Held`.
     Wait(Vec<Text>),
     /// Replies with the finished `Step` that has the lowest sequence, or `Held`. Changes no step.

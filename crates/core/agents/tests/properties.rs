@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use proptest::prelude::*;
 
+use crate::tickets::{spend, ticket_call};
 use crate::world::*;
 
 fn pick<T>(items: impl IntoIterator<Item = T>, n: usize) -> Option<T> {
@@ -83,6 +84,13 @@ fn random_call(w: &World, id: AgentId, choice: u8, n: usize) -> Option<P> {
             directory: None,
         },
         30 => P::Thaw,
+        31..34 => ticket_call(None, Some(finish(&open(StepState::Running)?.name))),
+        34..38 => {
+            let (number, name) = (w.agent(id).run.as_ref()?.ticket?, format!("ticketed{n}"));
+            let begin = begin_with(&name, A::Local, |begin| begin.on_crash = OnCrash::Retry);
+            let spent = spend(number, (!n.is_multiple_of(4)).then_some(begin));
+            ticket_call(Some(spent), (n % 4 > 1).then(|| finish(&name)))
+        }
         _ => random_step(w, id, n)?,
     })
 }
@@ -197,7 +205,7 @@ fn play(moves: &[(u8, usize, usize)]) {
         } else if let Some(command) = random_command(&w, id, choice, n)
             && let Ok(reply) = w.propose(&command)
         {
-            if let CommandReply::Step(step) = reply {
+            if let CommandReply::Step(step) | CommandReply::Ticketed(step, _) = reply {
                 if step.state == StepState::Completed {
                     completed.insert(step.effect_key);
                 }

@@ -72,11 +72,16 @@ impl AgentSpans {
             // A step that returns from an archive has an old sequence number.
             None => new.sequence > Some(source.agent.sequence) && new.finished == Some(new.started),
         };
+        // The begin of a step that started on a ticket can share a commit with its outcome.
+        let is_ticketed = old.is_none()
+            && new.kind == StepKind::Local
+            && (new.sequence).map_or(new.used_attempts > 0, |it| it > source.agent.sequence);
+        let was_in_progress = is_ticketed || same.is_some_and(|old| is_in_progress(old));
         if is_in_progress(new) {
             if new.attempt > 1 && old.is_some() && same.is_none() {
                 self.retries.push((new.effect_key, context()));
             }
-        } else if new.attempt > 0 && (is_instant || same.is_some_and(|old| is_in_progress(old))) {
+        } else if new.attempt > 0 && (is_instant || was_in_progress) {
             let retry = (new.attempt > 1).then(|| traces.claim(new.effect_key, 0, 1));
             let retry = retry.flatten().filter(|it| it.context == context());
             let since_epoch = retry.and_then(|it| it.time.duration_since(UNIX_EPOCH).ok());

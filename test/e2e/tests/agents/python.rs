@@ -37,6 +37,11 @@ fn the_orchestrator_example_collects_three_results() {
 }
 
 #[test]
+fn a_step_that_may_be_retried_costs_one_commit() {
+    run("tickets");
+}
+
+#[test]
 fn every_action_replays_the_same_value() {
     run("replay");
 }

@@ -26,6 +26,8 @@ pub enum AgentTimer {
     Call(Box<ProgramCall>),
     /// The program runs the body of a local step.
     Effect(Arc<StepRecord>),
+    /// The program runs the body of a step that the leader does not know yet.
+    TicketedEffect(Box<super::tickets::TicketedStart>),
     /// The program exits with this code.
     Exit(i32),
     /// The supervisor checks the lease.
@@ -135,6 +137,7 @@ impl Worker {
                 return self.send_reports(sim);
             }
             AgentTimer::Effect(step) => process.program.execute(sim, &step),
+            AgentTimer::TicketedEffect(start) => process.program.execute_ticketed(sim, *start),
             AgentTimer::Exit(code) => return self.change_host(sim, |host| host.exit(id, code)),
             AgentTimer::Lease if now < process.lease => (process.lease - now, AgentTimer::Lease),
             AgentTimer::Lease => return,

@@ -5,6 +5,7 @@ mod activity;
 mod host;
 mod program;
 mod script;
+mod tickets;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,6 +30,7 @@ pub const AGENT_COVERAGE: &[(u64, &str)] = &[
     (100, "a fault hit an agent's call"),
     (8, "an agent's journal was unarchived"),
     (8, "an agent's step was retried"),
+    (100, "an agent's step started on a ticket"),
     (100, "an agent moved to another node"),
     (100, "an agent was paused"),
     (100, "an agent's lease expired"),

@@ -4,10 +4,10 @@
 use prism_agents::{
     BeginStep, CancelSteps, CommandReply, Digest, FinishStep, NewChild, NewStash, OnCrash, Payload,
     ProgramCall, ReplayOptions, ReplayRule, StepAction, StepError, StepOptions, StepRecord,
-    StepResult, StepState,
+    StepResult, StepState, Text,
 };
 use prism_spec::AgentIdentity;
-use prism_types::Reason;
+use prism_types::{Id, Reason};
 
 use super::{AgentResponse, AgentTimer, Directory, Operation, STRAY_STEP};
 use crate::bugs::Bug;
@@ -16,7 +16,7 @@ use crate::sim::Sim;
 /// The longest delay before a blocked call is repeated, in milliseconds.
 const POLL: u64 = 1_200;
 /// The longest time that a local step takes before its effect, and again after it.
-const WORK: u64 = 2_000;
+pub(super) const WORK: u64 = 2_000;
 
 /// A delay in milliseconds, and what the process does after it.
 pub(super) type NextAction = (u64, AgentTimer);
@@ -32,6 +32,8 @@ pub(crate) struct Program {
     /// The position at which this run leaves its recorded path.
     strays_at: Option<u8>,
     directory: Directory,
+    /// The call that follows one which only spends a ticket.
+    pub(super) after_ticket: Option<ProgramCall>,
 }
 
 impl Program {
@@ -43,6 +45,7 @@ impl Program {
             stash_position: 0,
             strays_at: None,
             directory: Directory::new(),
+            after_ticket: None,
         }
     }
 
@@ -55,6 +58,13 @@ impl Program {
     ) -> Option<NextAction> {
         match &response.reply {
             Ok(CommandReply::Started(_)) => self.restore(sim, &response),
+            Ok(CommandReply::Ticketed(_, ticket)) => {
+                self.position += 1;
+                return Some(self.use_ticket(sim, ticket));
+            }
+            Ok(CommandReply::Done) if matches!(call, ProgramCall::Ticket(_)) => {
+                return Some((1, self.after_ticket.take()?.into()));
+            }
             Ok(CommandReply::Step(_)) if self.listens(sim) => self.position += 1,
             Ok(CommandReply::Done) if matches!(call, ProgramCall::CancelSteps(_)) => {
                 sim.sometimes("an agent cancelled a receive");
@@ -161,7 +171,7 @@ impl Program {
         }))
     }
 
-    fn next_call(&self, sim: &mut Sim) -> ProgramCall {
+    pub(super) fn next_call(&self, sim: &mut Sim) -> ProgramCall {
         let mut name = format!("step{}", self.position - self.stash_position);
         if self.strays_at == Some(self.position) {
             name = STRAY_STEP.to_owned();
@@ -246,10 +256,33 @@ impl Program {
 
     /// Runs the body of a local step.
     pub(super) fn execute(&mut self, sim: &mut Sim, step: &StepRecord) -> NextAction {
-        let Some(Operation::Effect(on_crash, message)) = self.operation(sim) else {
-            unreachable!("only a local step can be running: {step:?}");
+        if matches!(
+            self.operation(sim),
+            Some(Operation::Effect(OnCrash::Park, _))
+        ) {
+            let is_repeat = sim.truth.effects.has_seen(step.effect_key);
+            let held = sim.truth.retry_permits.on_effect(step, is_repeat);
+            sim.check("parked_steps_need_an_operator", held);
+        }
+        let finish = self.run_body(sim, &step.name, step.attempt, step.effect_key);
+        let call = match sim.instance_rng.permille(750) {
+            true => super::tickets::renewal(None, finish),
+            false => ProgramCall::Finish(Box::new(finish)),
         };
-        self.call_outside_server(sim, step, on_crash);
+        (sim.instance_rng.below(WORK), call.into())
+    }
+
+    pub(super) fn run_body(
+        &mut self,
+        sim: &mut Sim,
+        name: &Text,
+        attempt: u32,
+        key: Id,
+    ) -> FinishStep {
+        let Some(Operation::Effect(on_crash, message)) = self.operation(sim) else {
+            unreachable!("only a local step can be running: {name}");
+        };
+        self.call_outside_server(sim, attempt, key, on_crash);
         let fails = on_crash == OnCrash::Retry && sim.instance_rng.permille(100);
         let outcome = if fails {
             Err(StepError::new(Reason::StepFailed, "the response was lost"))
@@ -257,11 +290,11 @@ impl Program {
             self.directory.push(self.position);
             Ok(Payload::of(&self.position.to_string()))
         };
-        let finish = ProgramCall::Finish(Box::new(FinishStep {
+        FinishStep {
             retry_after: prism_types::Millis(0),
-            name: step.name.clone(),
-            attempt: Some(step.attempt),
-            effect_key: Some(step.effect_key),
+            name: name.clone(),
+            attempt: Some(attempt),
+            effect_key: Some(key),
             outcome,
             retry: true,
             usage: Default::default(),
@@ -269,21 +302,19 @@ impl Program {
             send: Vec::from_iter(message.filter(|_| !fails)),
             directory: (!sim.has_bug(Bug::DirectorySavedLate))
                 .then(|| sim.agents.save(&self.directory)),
-        }));
-        (sim.instance_rng.below(WORK), finish.into())
+        }
     }
 
-    fn call_outside_server(&self, sim: &mut Sim, step: &StepRecord, on_crash: OnCrash) {
-        let mut key = step.effect_key;
+    fn call_outside_server(&self, sim: &mut Sim, attempt: u32, mut key: Id, on_crash: OnCrash) {
         if sim.has_bug(Bug::EffectKeyPerAttempt) {
-            key.0 ^= u128::from(step.attempt - 1);
+            key.0 ^= u128::from(attempt - 1);
         }
         sim.note(
             "agent.effect",
             [
-                (step.agent.0.0 & 0xffff) as u64,
+                (self.identity.id.0.0 & 0xffff) as u64,
                 self.position.into(),
-                step.attempt.into(),
+                attempt.into(),
             ],
         );
         let is_repeat = sim.truth.effects.has_seen(key);
@@ -292,10 +323,8 @@ impl Program {
             .effects
             .on_effect(&self.identity.name, self.position, key);
         sim.check("effects_happen_once", held);
-        if on_crash == OnCrash::Park {
-            let held = sim.truth.retry_permits.on_effect(step, is_repeat);
-            sim.check("parked_steps_need_an_operator", held);
-        }
+        let held = sim.truth.effects.on_attempt(key, attempt);
+        sim.check("effects_happen_once", held);
         sim.sometimes(match on_crash {
             _ if !is_repeat => "an agent used a new effect key",
             OnCrash::Park => "an operator repeated a parked step",

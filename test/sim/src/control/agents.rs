@@ -65,6 +65,9 @@ impl Server {
             .replays
             .entry((agent.id, agent.fence))
             .or_insert_with(|| ReplayTracker::new(table, agent, checks_replays(sim)));
+        if let ProgramCall::Ticket(call) = call {
+            call.renews &= !tracker.has_unvisited();
+        }
         let verdict = match tracker.admit(call) {
             true => ReplayVerdict::Proceed,
             false => tracker.check_divergence(table, call, TimeMs(sim.now)),

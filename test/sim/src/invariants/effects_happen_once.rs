@@ -1,5 +1,5 @@
 //! Invariant: an outside server sees exactly one effect key for each local step, and never sees a
-//! key again after its step was recorded.
+//! key again after its step was recorded. Each execution of a step has a higher attempt number.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,6 +15,7 @@ pub struct EffectLog {
     /// The agent and script position that first used each key.
     seen: BTreeMap<Id, (AgentName, u8)>,
     recorded: BTreeSet<Id>,
+    attempts: BTreeMap<Id, u32>,
 }
 
 impl EffectLog {
@@ -42,6 +43,15 @@ impl EffectLog {
             return Ok(());
         };
         Err(format!("step {position} of {agent} {problem}"))
+    }
+
+    pub(crate) fn on_attempt(&mut self, key: Id, attempt: u32) -> CheckResult {
+        match self.attempts.insert(key, attempt) {
+            Some(last) if last >= attempt => Err(format!(
+                "the step with effect key {key} ran as attempt {attempt} after attempt {last}"
+            )),
+            _ => Ok(()),
+        }
     }
 
     /// Call after all agents have finished.

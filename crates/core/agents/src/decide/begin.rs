@@ -18,6 +18,19 @@ pub(super) fn hash_id(bytes: &[u8]) -> Id {
     Id(u128::from_be_bytes(Digest::of(bytes).0.as_chunks().0[0]))
 }
 
+/// Derives a step's idempotency key from the stash number of each fiber around it.
+pub(crate) fn effect_key(id: AgentId, name: &str, stash_number: impl Fn(&str) -> u64) -> Id {
+    let mut bytes = [&id.0.0.to_be_bytes(), name.as_bytes(), &[0]].concat();
+    for end in std::iter::once(0).chain(name.match_indices('/').map(|(at, _)| at)) {
+        bytes.extend(stash_number(&name[..end]).to_be_bytes());
+    }
+    hash_id(&bytes)
+}
+
+pub(super) fn token_of(begin: &BeginStep) -> Option<NonZeroU64> {
+    NonZeroU64::new(Digest::of(begin.token.as_ref()?.as_bytes()).short())
+}
+
 impl Draft<'_> {
     pub fn begin(&mut self, id: AgentId, begin: &BeginStep) -> Result {
         let name = &begin.name;
@@ -30,10 +43,7 @@ impl Draft<'_> {
         if begin.options.turn {
             self.expect_turn(id, name);
         }
-        let token = begin
-            .token
-            .as_ref()
-            .and_then(|token| NonZeroU64::new(Digest::of(token.as_bytes()).short()));
+        let token = token_of(begin);
         let Some(mut step) = known else {
             return self.begin_new(id, begin, stash, token);
         };
@@ -108,6 +118,7 @@ impl Draft<'_> {
         if begin.replay.inserted {
             self.warn_of_insertion(id, name);
         }
+        self.charge_lost_ticket(&mut step, begin);
         self.attempt(step, begin, token)
     }
 
@@ -177,7 +188,12 @@ impl Draft<'_> {
     }
 
     pub fn new_step(&self, id: AgentId, begin: &BeginStep, stash: u64) -> Result<StepRecord> {
-        let (agent, kind) = (self.agent(id), begin.action.kind());
+        self.check_room_for_step(id, begin.action.kind())?;
+        Ok(self.step_record(id, begin, stash))
+    }
+
+    pub fn check_room_for_step(&self, id: AgentId, kind: StepKind) -> Result<()> {
+        let agent = self.agent(id);
         if agent.counts.steps >= agent.steps_max() {
             return reject(
                 Reason::JournalFull,
@@ -200,14 +216,18 @@ impl Draft<'_> {
         if kind != StepKind::Receive {
             self.check_memory(&agent.namespace)?;
         }
-        Ok(StepRecord {
+        Ok(())
+    }
+
+    pub fn step_record(&self, id: AgentId, begin: &BeginStep, stash: u64) -> StepRecord {
+        StepRecord {
             agent: id,
             name: begin.name.clone(),
-            kind,
+            kind: begin.action.kind(),
             state: StepState::Running,
             input: Some(begin.input.short()),
             preview: begin.preview.clone(),
-            effect_key: self.effect_key(id, &begin.name),
+            effect_key: effect_key(id, &begin.name, |fiber| self.stash_number(id, fiber)),
             stash,
             turn: self.turn_of_new_step(id, &begin.name),
             replay: self.replay_mark(id, begin),
@@ -234,26 +254,27 @@ impl Draft<'_> {
             started: self.now,
             finished: None,
             sequence: None,
-        })
-    }
-
-    fn effect_key(&self, id: AgentId, name: &str) -> Id {
-        let mut bytes = [&id.0.0.to_be_bytes(), name.as_bytes(), &[0]].concat();
-        for end in std::iter::once(0).chain(name.match_indices('/').map(|(at, _)| at)) {
-            bytes.extend(self.stash_number(id, &name[..end]).to_be_bytes());
         }
-        hash_id(&bytes)
     }
 
     fn attempt(
         &mut self,
-        mut step: StepRecord,
+        step: StepRecord,
         begin: &BeginStep,
         token: Option<NonZeroU64>,
     ) -> Result {
         if self.may_have_run(&step) {
             return Ok(self.hold_restored(step));
         }
+        self.start_attempt(step, begin, token)
+    }
+
+    pub fn start_attempt(
+        &mut self,
+        mut step: StepRecord,
+        begin: &BeginStep,
+        token: Option<NonZeroU64>,
+    ) -> Result {
         step.attempt = step.attempt.saturating_add(1);
         step.preview.clone_from(&begin.preview);
         step.cleanup = begin.cleanup;

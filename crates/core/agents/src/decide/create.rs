@@ -157,6 +157,7 @@ impl Draft<'_> {
             turns: None,
             skipped_steps: Box::default(),
             journal_extensions: 0,
+            lost_ticket: false,
             counts: RecordCounts::default(),
             created: self.now,
             updated: self.now,

@@ -84,6 +84,7 @@ impl Draft<'_> {
             }
             outcome => self.conclude(&mut step, outcome),
         }
+        self.forget_lost_ticket(&step);
         self.charge(id, finish.usage);
         self.mark_progress(id);
         Ok(self.deliver(step))

@@ -27,6 +27,7 @@ mod resume;
 mod rollout;
 mod runs;
 mod skipped_turns;
+mod tickets;
 mod timers;
 mod turns;
 mod type_schedule;
@@ -36,6 +37,7 @@ mod usage;
 use prism_types::{Reason, Rejection, TimeMs};
 
 use crate::{AgentCommand, AgentReason, AgentTable, CommandReply, Decision};
+pub(crate) use begin::effect_key;
 use draft::Draft;
 
 type Result<T = CommandReply> = std::result::Result<T, Rejection>;
@@ -113,6 +115,7 @@ fn dispatch(d: &mut Draft<'_>, command: &AgentCommand) -> Result {
         }
         C::Archive(blob, archive) => d.archive(*blob, archive)?,
         C::Unarchive(blob, archive) => d.unarchive(*blob, archive)?,
+        C::PackResults(blob, pack) => d.pack_results(*blob, pack),
         C::ArchiveTurns(archive) => d.archive_turns(archive)?,
         C::UseSealingKey(key) => d.put(crate::Record::SealingKey(*key)),
         C::ClockStepped(by) => d.step_clock(*by),

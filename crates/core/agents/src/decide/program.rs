@@ -42,7 +42,7 @@ impl Draft<'_> {
             (P::Freeze { .. }, _) if stopping => return Ok(CommandReply::Suspended(false)),
             _ if run.is_none() => return self.fenced(id),
             // Accept outcomes and reports until another run has replaced this one.
-            (P::Finish(_) | P::Files(_) | P::ReportCpu(_), _) => {}
+            (P::Finish(_) | P::Ticket(_) | P::Files(_) | P::ReportCpu(_), _) => {}
             _ if agent.is_finished() => return self.fenced(id),
             (P::Complete { .. } | P::Fail { .. }, AgentPhase::Parked) => return self.fenced(id),
             (P::Complete { .. } | P::Fail { .. } | P::Checkpoint(_), _) if stopping => {
@@ -56,6 +56,7 @@ impl Draft<'_> {
             P::Start { methods } => return Ok(self.started(id, methods.as_ref())),
             P::Begin(begin) => return self.begin(id, begin),
             P::Finish(finish) => return self.finish(id, finish),
+            P::Ticket(call) => return self.ticket_call(id, call),
             P::Wait(names) => return self.wait(id, names),
             P::Peek(names) => return self.peek(id, names),
             P::CancelSteps(cancel) => return self.cancel_steps(id, cancel),
@@ -199,6 +200,8 @@ impl Draft<'_> {
         for step in steps {
             self.put_step(StepRecord { awaited, ..step });
         }
+        // A host uses no ticket once it has asked for a suspension.
+        self.update_run(id, |run| run.ticket = None);
         self.mark_progress(id);
         self.set_phase(id, AgentPhase::Waiting, None);
         self.break_deadlock(id);

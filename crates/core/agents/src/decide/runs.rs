@@ -33,6 +33,8 @@ pub(super) fn plan_stop(agent: &mut AgentRecord, has_held_step: bool, now: TimeM
     let grace = match agent.phase {
         AgentPhase::Completed | AgentPhase::Failed => EXIT_GRACE,
         AgentPhase::Cancelled => Millis(0),
+        // A step may be running on the ticket.
+        _ if run.ticket.is_some() => agent.grace,
         _ if agent.counts.running_steps == agent.counts.overdue_steps => Millis(0),
         _ if has_held_step && !run.replace => agent.grace.max(MODEL_LIMIT_GRACE),
         _ => agent.grace,
@@ -115,7 +117,10 @@ impl Draft<'_> {
             return;
         };
         self.meter(id);
-        self.update(id, |agent| agent.run = None);
+        self.update(id, |agent| {
+            agent.run = None;
+            agent.lost_ticket |= run.ticket.is_some();
+        });
         let is_expendable = run.stopping || run.frozen.is_some();
         let end = if is_expendable { &RunEnd::Lost } else { end };
         if let (AgentPhase::Cancelling, RunEnd::Crashed(_)) = (self.agent(id).phase, end) {

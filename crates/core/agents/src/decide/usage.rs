@@ -9,7 +9,7 @@ use crate::{AgentReason, AgentRecord, StepWait, Text, Usage};
 const METER_INTERVAL: Millis = Millis(2_000);
 
 impl Draft<'_> {
-    fn lineage(&self, id: AgentId) -> impl Iterator<Item = &AgentRecord> {
+    pub fn lineage(&self, id: AgentId) -> impl Iterator<Item = &AgentRecord> {
         std::iter::successors(Some(self.agent(id)), |agent| {
             Some(self.agent(agent.parent?))
         })

@@ -2,8 +2,8 @@
 
 use prism_agents::{
     AgentCommand, AgentId, AgentTable, BeginStep, Caller, CommandReply, Digest, FinishStep,
-    NewAgent, NewMessage, NewStash, OnCrash, Payload, ProgramCall, RunEnd, StepAction, StepOptions,
-    decide,
+    NewAgent, NewMessage, NewStash, OnCrash, Payload, ProgramCall, RunEnd, SpentTicket, StepAction,
+    StepOptions, TicketCall, decide,
 };
 use prism_control::internals::AgentSpans;
 use prism_telemetry::trace::TraceTable;
@@ -76,8 +76,12 @@ impl TracedAgent {
     }
 
     fn begin(&mut self, name: &str, action: StepAction) {
+        self.call(ProgramCall::Begin(Box::new(Self::request(name, action))));
+    }
+
+    fn request(name: &str, action: StepAction) -> BeginStep {
         let turn = matches!(action, StepAction::Receive { .. });
-        self.call(ProgramCall::Begin(Box::new(BeginStep {
+        BeginStep {
             name: name.into(),
             input: Digest::default(),
             preview: None,
@@ -93,11 +97,15 @@ impl TracedAgent {
                 ..StepOptions::default()
             },
             action,
-        })));
+        }
     }
 
     fn finish(&mut self, name: &str) {
-        self.call(ProgramCall::Finish(Box::new(FinishStep {
+        self.call(ProgramCall::Finish(Box::new(Self::outcome(name))));
+    }
+
+    fn outcome(name: &str) -> FinishStep {
+        FinishStep {
             name: name.into(),
             attempt: None,
             effect_key: None,
@@ -108,7 +116,7 @@ impl TracedAgent {
             set: Vec::new(),
             send: Vec::new(),
             directory: None,
-        })));
+        }
     }
 
     fn send(&mut self) {
@@ -204,6 +212,38 @@ fn steps_outside_turns_share_the_trace_of_their_agent() {
         "step plan [] < invoke_agent shop",
         "step write [] < invoke_agent shop",
         "invoke_agent shop [] < ",
+    ];
+    assert_eq!(agent.outline(), expected);
+}
+
+#[test]
+fn a_step_whose_begin_comes_with_its_outcome_has_one_span() {
+    let mut agent = TracedAgent::started();
+    agent.begin("first", StepAction::Local);
+    let spend = |number, name| SpentTicket {
+        number,
+        step: Some((TracedAgent::request(name, StepAction::Local), Millis(3))),
+    };
+    let mut failure = TracedAgent::outcome("third");
+    let error = prism_agents::StepError::new(prism_types::Reason::StepFailed, "refused");
+    (failure.outcome, failure.retry) = (Err(error), true);
+    for (spent, finish) in [
+        (None, TracedAgent::outcome("first")),
+        (Some(spend(1, "second")), TracedAgent::outcome("second")),
+        (Some(spend(2, "third")), failure),
+    ] {
+        let call = ProgramCall::Ticket(Box::new(TicketCall {
+            spent,
+            finish: Some(finish),
+            renews: true,
+        }));
+        agent.call(call.clone());
+        agent.call(call);
+    }
+    let expected = [
+        "step first [] < ",
+        "step second [] < ",
+        "step third [step_failed] < ",
     ];
     assert_eq!(agent.outline(), expected);
 }

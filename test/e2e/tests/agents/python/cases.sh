@@ -226,3 +226,19 @@ turns() {
     same "$(effects)" '1:one 1:raise 1:ask 2:two sms 2:crash 2:three sms'
     says '"turn":6' api 'agents/chat%2Fann/feed?follow=false'
 }
+
+commits() {
+    http-request -H "Authorization: Bearer $(context token)" "$(context api)/metrics" | sed -n 's/^prism_control_commits_total //p'
+}
+# Without tickets, each step costs two commits. A stalled machine lets some tickets expire.
+costs_one_commit_each() {
+    local before; before=$(commits)
+    agent call tickets run "$1" && [ $(($(commits) - before)) -le $(($1 * 5 / 4 + 10)) ]
+}
+tickets() {
+    submit_python tickets none tickets.py --detach
+    soon costs_one_commit_each 30; soon costs_one_commit_each 300
+    agent send tickets null; completes tickets
+    local key; key=$(sed -n 's/^1 //p' outside/effects)
+    same "$(effects)" "1 $key 2 $key"
+}

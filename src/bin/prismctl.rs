@@ -39,5 +39,6 @@ fn enable_local_runs() {
     prism_sandbox::maybe_supervise();
     prism_daemon::maybe_helper_process();
     prism_sys::init::fork_if_pid_one();
+    prism_sys::memory::tune_allocator();
     prism_embedded::install();
 }

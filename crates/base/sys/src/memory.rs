@@ -3,13 +3,15 @@
 use std::io;
 use std::ops::Range;
 
-/// Allocations of at least this many bytes get their own mapping, which is unmapped on free.
-const MMAP_THRESHOLD: libc::c_int = 1 << 20;
-/// Free bytes at the top of the heap above which the heap is trimmed.
-const TRIM_THRESHOLD: libc::c_int = 1 << 20;
+/// Allocations of at least this many bytes get their own mapping, which is unmapped on free. It is above the
+/// 1 MiB of an upload's chunks, which would otherwise each cost 256 page faults in every process.
+const MMAP_THRESHOLD: libc::c_int = 2 << 20;
+/// Free bytes at the top of the heap above which the heap is trimmed. An upload has this much in flight.
+const TRIM_THRESHOLD: libc::c_int = 4 << 20;
 
-/// Configures glibc to return freed memory to the kernel promptly. By default, one large allocation
-/// raises the mmap threshold, so later ones stay in the heap. Call once, before starting threads.
+/// Configures glibc to return freed memory to the kernel promptly, but to keep the buffers of a
+/// transfer. By default, one large allocation raises the mmap threshold, so later ones stay in the heap.
+/// Call once, before starting threads.
 /// Does nothing with other C libraries.
 pub fn tune_allocator() {
     #[cfg(target_env = "gnu")]

@@ -1,4 +1,4 @@
-//! `proxy`: a published port and a route compared with HAProxy, and traffic between two services compared with Docker's bridge.
+//! `proxy`: a published port and routes with and without TLS compared with HAProxy, and traffic between two services compared with Docker's bridge.
 //!
 //! Every side runs `wrk` against the same nginx configuration behind a veth, without CPU limits. The sides take turns, and each
 //! figure is a median. All traffic stays in private network namespaces. Without root or a needed program, `skipped` has the reason.
@@ -25,30 +25,33 @@ enum ClientPlace {
     Docker,
 }
 
-/// The name, client, target and load of a measurement.
+/// The name, client, origin and load of a measurement.
 type MeasuredSide = (&'static str, ClientPlace, &'static str, LoadPattern);
 
 /// Sides that are compared are adjacent, so that they see the same background load.
-const SIDES: [MeasuredSide; 12] = [
-    ("direct", Host, "10.99.0.2:8000", KeepAlive),
-    ("port", Host, "127.0.0.1:8001", KeepAlive),
-    ("haproxy_tcp", Host, "127.0.0.1:9001", KeepAlive),
-    ("direct_close", Host, "10.99.0.2:8000", Close),
-    ("port_close", Host, "127.0.0.1:8001", Close),
-    ("haproxy_tcp_close", Host, "127.0.0.1:9001", Close),
-    ("route", Host, "127.0.0.1:8002", KeepAlive),
-    ("haproxy_http", Host, "127.0.0.1:9002", KeepAlive),
-    ("service", Stack, "web:8000", KeepAlive),
-    ("bridge", Docker, "web:8000", KeepAlive),
-    ("service_bulk", Stack, "web:8000", Bulk),
-    ("bridge_bulk", Docker, "web:8000", Bulk),
+const SIDES: [MeasuredSide; 14] = [
+    ("direct", Host, "http://10.99.0.2:8000", KeepAlive),
+    ("port", Host, "http://127.0.0.1:8001", KeepAlive),
+    ("haproxy_tcp", Host, "http://127.0.0.1:9001", KeepAlive),
+    ("direct_close", Host, "http://10.99.0.2:8000", Close),
+    ("port_close", Host, "http://127.0.0.1:8001", Close),
+    ("haproxy_tcp_close", Host, "http://127.0.0.1:9001", Close),
+    ("route", Host, "http://127.0.0.1:8002", KeepAlive),
+    ("haproxy_http", Host, "http://127.0.0.1:9002", KeepAlive),
+    ("route_https", Host, "https://127.0.0.1:8003", KeepAlive),
+    ("haproxy_https", Host, "https://127.0.0.1:9003", KeepAlive),
+    ("service", Stack, "http://web:8000", KeepAlive),
+    ("bridge", Docker, "http://web:8000", KeepAlive),
+    ("service_bulk", Stack, "http://web:8000", Bulk),
+    ("bridge_bulk", Docker, "http://web:8000", Bulk),
 ];
 
 /// Pairs of a Prism side and its peer. A ratio above 1 means that Prism is faster.
-const RATIOS: [(&str, &str); 5] = [
+const RATIOS: [(&str, &str); 6] = [
     ("port", "haproxy_tcp"),
     ("port_close", "haproxy_tcp_close"),
     ("route", "haproxy_http"),
+    ("route_https", "haproxy_https"),
     ("service", "bridge"),
     ("service_bulk", "bridge_bulk"),
 ];

@@ -18,6 +18,8 @@ const FILES: [(&str, &str); 6] = [
     ("etc/passwd", "root:x:0:0::/:\n"),
     ("etc/group", "root:x:0:\n"),
 ];
+const CREATE_CERTIFICATE: &str = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes \
+    -subj /CN=tls.bench.test -addext subjectAltName=DNS:tls.bench.test -keyout tls.pem.key -out tls.pem";
 const LINK_BACKEND: &str = "ip link add front type veth peer name back netns $(cat site/nginx.pid)
 ip address add 10.99.0.1/24 dev front
 ip link set front up
@@ -25,7 +27,7 @@ nsenter --net --target $(cat site/nginx.pid) sh -ec 'ip address add 10.99.0.2/24
 
 /// The reason why this host cannot run the benchmark, if there is one.
 pub fn missing_requirement(shell: &Shell) -> Option<String> {
-    let tools = "haproxy curl docker dockerd nsenter setpriv setsid";
+    let tools = "haproxy curl docker dockerd nsenter openssl setpriv setsid";
     for program in IMAGE_PROGRAMS.split(' ').chain(tools.split(' ')) {
         if shell.time(&format!("command -v {program}")).is_err() {
             return Some(format!("{program} is not installed"));
@@ -39,6 +41,7 @@ pub fn missing_requirement(shell: &Shell) -> Option<String> {
 
 pub fn write_files(shell: &Shell) -> Result<()> {
     shell.time("mkdir site etc; head -c 4M /dev/urandom > site/bulk")?;
+    shell.time(CREATE_CERTIFICATE)?;
     for (path, text) in FILES {
         std::fs::write(shell.home().join(path), text)?;
     }
@@ -59,9 +62,10 @@ pub fn start_haproxy(shell: &mut Shell) -> Result<()> {
 
 pub fn start_prism(shell: &mut Shell) -> Result<()> {
     shell.daemon(
-        "env PRISM_PRESSURE_THRESHOLD=0.97 PRISM_DOCKER_HOST=\"$DOCKER_HOST\" prismd dev --data-dir data --api 127.0.0.1:0 --http-listen 127.0.0.1:8002",
+        "env PRISM_PRESSURE_THRESHOLD=0.97 PRISM_DOCKER_HOST=\"$DOCKER_HOST\" prismd dev --data-dir data --api 127.0.0.1:0 --http-listen 127.0.0.1:8002 --https-listen 127.0.0.1:8003",
         "grep -q 'prismd is ready' log",
     )?;
+    shell.time("prismctl secret set cert < tls.pem; prismctl secret set key < tls.pem.key")?;
     shell.time(&format!(
         "prismctl image load image.tar --name {IMAGE}; timeout 90 prismctl stack up"
     ))?;

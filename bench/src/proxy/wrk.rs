@@ -22,15 +22,19 @@ impl LoadPattern {
         }
     }
 
-    /// A shell command that loads `HOST:PORT` for a second. `site` is the directory of `report.lua`.
+    /// A shell command that loads an origin for a second. `site` is the directory of `report.lua`.
     pub fn command(self, site: &str, target: &str) -> String {
         let (options, path) = match self {
             Self::KeepAlive => ("-c32", ""),
             Self::Close => ("-c32 -H 'Connection: close'", ""),
             Self::Bulk => ("-c4", "bulk"),
         };
+        let host = match target.starts_with("https:") {
+            true => "tls.bench.test",
+            false => "bench.test",
+        };
         format!(
-            "/usr/bin/wrk -t1 -d1s -s {site}/report.lua -H 'Host: bench.test' {options} http://{target}/{path}"
+            "/usr/bin/wrk -t1 -d1s -s {site}/report.lua -H 'Host: {host}' {options} {target}/{path}"
         )
     }
 

@@ -54,8 +54,9 @@ pub(super) async fn serve(
         }
     };
     tokio::select! {
-        result = serving => result,
+        biased;
         () = until_revoked(state, &session) => Err(io::ErrorKind::PermissionDenied.into()),
+        result = serving => result,
     }
 }
 
@@ -147,8 +148,9 @@ where
         let mut connection = pin!(connection);
         loop {
             tokio::select! {
-                result = connection.as_mut() => return result,
+                biased;
                 () = sleep(CHECK_INTERVAL) => {}
+                result = connection.as_mut() => return result,
             }
             match session.check() {
                 SessionVerdict::Keep => {}

@@ -101,6 +101,7 @@ impl RequestOrigin {
             *cached = None;
         }
         let values = cached.get_or_insert_with(|| self.into_values(host));
+        headers.reserve(values.fields.len() + 1);
         headers
             .entry(&X_FORWARDED_PORT)
             .or_insert_with(|| values.port.clone());

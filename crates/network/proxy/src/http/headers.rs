@@ -65,7 +65,13 @@ pub(super) fn set_upgrade(headers: &mut HeaderMap, protocol: HeaderValue) {
 
 /// Fails for a transfer coding that hyper has not decoded, since the header must not be lost then.
 pub(super) fn remove_hop_by_hop(headers: &mut HeaderMap) -> Result<(), RequestRefusal> {
-    if headers.contains_key(header::TRANSFER_ENCODING) {
+    // A message has few headers, so one pass over them is cheaper than a lookup of each name.
+    let is_hop_by_hop = |name: &&HeaderName| HOP_BY_HOP.contains(name);
+    let found: Vec<HeaderName> = headers.keys().filter(is_hop_by_hop).cloned().collect();
+    if found.is_empty() {
+        return Ok(());
+    }
+    if found.contains(&header::TRANSFER_ENCODING) {
         if !list_items(headers, header::TRANSFER_ENCODING)
             .map(|coding| coding.eq_ignore_ascii_case("chunked"))
             .eq([true])
@@ -78,7 +84,7 @@ pub(super) fn remove_hop_by_hop(headers: &mut HeaderMap) -> Result<(), RequestRe
         .filter(|name| headers.contains_key(*name))
         .filter_map(|name| name.parse().ok())
         .collect();
-    for name in listed.iter().chain(&HOP_BY_HOP) {
+    for name in listed.iter().chain(&found) {
         headers.remove(name);
     }
     Ok(())

@@ -1,7 +1,7 @@
 # Collection takes several passes, 30 seconds apart. The remaining agent's journal is archived meanwhile.
 program() {
     if begin large; then
-        echo "file of $PRISM_AGENT" > /agent/file; finish large "\"result of $PRISM_AGENT $(seq -s , 1000)\""
+        echo "file of $PRISM_AGENT" > /agent/file; finish large "\"result of $PRISM_AGENT $(seq -s , 5000)\""
     fi
     for number in $(seq 12); do once "step-$number"; done
     step mail '"receive": {}'

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use prism_fs::{FileLock, entries, private_dir};
-use prism_objects::{INITIAL_MODE, ObjectDir, UseTime};
+use prism_objects::{INITIAL_MODE, ObjectDir, UseTime, start_writeback};
 use prism_spec::{BATCH_BYTES, ContentRange, is_digest};
 
 use crate::error::invalid;
@@ -17,6 +17,8 @@ use crate::error::invalid;
 /// How long unused objects are retained for reuse by later submissions.
 pub(crate) const UNUSED_TTL: Duration = Duration::from_secs(24 * 3_600);
 const SWEEP_INTERVAL: Duration = Duration::from_secs(3_600);
+/// A batch with more files gets one sync of the file system, which writes them more efficiently.
+const EARLY_WRITEBACK_FILES_MAX: usize = 64;
 
 /// Access to one scope's objects on the other nodes.
 pub trait Peers: Sync {
@@ -136,6 +138,9 @@ impl Scope {
                 prism_objects::verify_bytes(bytes, sha256)?;
                 let (temporary, mut file) = objects.stage()?;
                 file.write_all(bytes)?;
+                if batch.len() <= EARLY_WRITEBACK_FILES_MAX {
+                    start_writeback(&file);
+                }
                 staged.insert(sha256, temporary);
             }
         }
@@ -176,6 +181,8 @@ impl Scope {
                 .mode(INITIAL_MODE)
                 .open(&path)?;
             file.write_all_at(bytes, piece.offset)?;
+            // The last chunk syncs the file under the lock, which stops all other chunks.
+            start_writeback(&file);
             if piece.offset + piece.length == piece.size {
                 prism_objects::verify(&path, sha256)?;
                 completed.insert(sha256, path);

@@ -13,6 +13,7 @@ use std::path::PathBuf;
 
 pub use collect::{UseTime, pin};
 pub use digest::{DigestMismatch, sha256_of, verify, verify_bytes};
+pub use publish::start_writeback;
 
 /// The mode of received and adopted objects.
 pub const INITIAL_MODE: u32 = 0o600;

@@ -9,6 +9,14 @@ use prism_fs::{FileLock, TempPath, open_lock_file, private_dir};
 
 use crate::{BUILD_LOCK, INITIAL_MODE, ObjectDir, pin, sha256_of};
 
+/// Starts writing a file to disk. Only a hint, which lets later syncs share one journal commit.
+pub fn start_writeback(file: &File) {
+    #[cfg(target_os = "linux")]
+    let _ = prism_sys::writeback::start(file);
+    #[cfg(not(target_os = "linux"))]
+    let _ = file;
+}
+
 impl ObjectDir {
     /// Creates a temporary file to fill and publish.
     pub fn stage(&self) -> io::Result<(TempPath, File)> {
@@ -42,9 +50,7 @@ impl ObjectDir {
         for (name, bytes) in objects {
             let (path, mut file) = self.stage()?;
             file.write_all(bytes)?;
-            // Only a hint, which lets the syncs share one journal commit.
-            #[cfg(target_os = "linux")]
-            let _ = prism_sys::writeback::start(&file);
+            start_writeback(&file);
             staged.push((name.as_str(), path));
         }
         let files = staged.iter().map(|(name, path)| (*name, path.0.as_path()));

@@ -1,6 +1,6 @@
 //! Stops unpacking before it fills the disk, which also holds the node's state and logs.
 
-use std::io;
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use super::error::ArchiveViolation;
@@ -8,6 +8,7 @@ use super::error::ArchiveViolation;
 const RESERVE_MAX: u64 = 256 << 20;
 /// Other programs write too, so free space is measured again after this many bytes.
 const MEASURE_EVERY: u64 = 32 << 20;
+const RESERVE_CHECK_EVERY: u64 = 1 << 20;
 
 /// The free bytes in `dir`, less a reserve of 256 MiB or 5% of the disk, whichever is smaller.
 ///
@@ -54,5 +55,41 @@ impl DiskGuard {
             .ok_or(ArchiveViolation::DiskFull { needed, usable })?;
         self.allowance = left.min(MEASURE_EVERY);
         Ok(())
+    }
+}
+
+/// Fails an archive once the disk is down to its reserve. A [`DiskGuard`] admits a file before it is
+/// written, so archives that unpack in parallel can be admitted to the same free space.
+pub(crate) struct ReserveCheck<'a, R> {
+    inner: R,
+    dir: &'a Path,
+    unchecked: u64,
+}
+
+impl<'a, R> ReserveCheck<'a, R> {
+    pub(crate) fn new(inner: R, dir: &'a Path) -> Self {
+        Self {
+            inner,
+            dir,
+            unchecked: 0,
+        }
+    }
+}
+
+impl<R: Read> Read for ReserveCheck<'_, R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let read = self.inner.read(buffer)?;
+        self.unchecked += read as u64;
+        if self.unchecked >= RESERVE_CHECK_EVERY {
+            self.unchecked = 0;
+            if usable_space(self.dir)? == 0 {
+                let (needed, usable) = (read as u64, 0);
+                return Err(io::Error::other(ArchiveViolation::DiskFull {
+                    needed,
+                    usable,
+                }));
+            }
+        }
+        Ok(read)
     }
 }

@@ -1,5 +1,5 @@
 //! Unpacks a container image layer into the store. Verifies its digest and size in the same pass,
-//! then publishes it by renaming. Requires the store lock.
+//! then publishes it by renaming. Publishing requires the store lock.
 
 use std::fs::{self, File};
 use std::io::{self, BufReader};
@@ -9,8 +9,10 @@ use std::path::{Path, PathBuf};
 use prism_failpoints::{id, point};
 use prism_fs::{AtomicWrite, WriteStep};
 
+use super::disk::ReserveCheck;
 use super::error::{ArchiveViolation, ImageError};
 use super::implied;
+use super::incoming::IncomingLayers;
 use super::limits::{Budget, Limits};
 use super::manifest::{Layer, mismatch};
 use super::metadata::OwnerMapping;
@@ -23,12 +25,18 @@ pub(super) fn directory(store: &Path, diff_id: &str) -> PathBuf {
     store.join("layers").join(diff_id).join("fs")
 }
 
-/// Stores an image's layers. If one is refused, deletes those that this call added.
+/// Whether the store has the layer, with everything that this release records about it.
+pub(super) fn is_stored(store: &Path, diff_id: &str) -> bool {
+    directory(store, diff_id).is_dir() && implied::is_recorded(&store.join("layers").join(diff_id))
+}
+
+/// Stores an image's layers, taking them from `incoming` where possible. If one is refused, deletes
+/// those that this call added.
 pub(super) fn ensure_all(
     store: &Path,
     source: &Source,
     layers: &[Layer],
-    limits: Limits,
+    (limits, incoming): (Limits, Option<&IncomingLayers>),
 ) -> Result<(), ImageError> {
     let diff_ids = layers.iter().map(|layer| layer.diff.as_str());
     let new: Vec<&str> = diff_ids
@@ -37,7 +45,7 @@ pub(super) fn ensure_all(
     let mut budget = Budget::on_disk(limits, store);
     let result = layers
         .iter()
-        .try_for_each(|layer| ensure(store, source, layer, &mut budget));
+        .try_for_each(|layer| ensure(store, source, layer, incoming, &mut budget));
     if result.is_err() {
         for diff_id in new {
             // Renamed first, so that a crash cannot leave a partial layer published.
@@ -61,27 +69,39 @@ pub(super) fn usage(published: &Path) -> Option<(u64, u64)> {
     Some((entries.parse().ok()?, bytes.parse().ok()?))
 }
 
+/// Charges a layer that is already unpacked in `dir`.
+pub(super) fn count(source: &Source, dir: &Path, budget: &mut Budget) -> Result<(), ImageError> {
+    let (entries, bytes) = usage(dir).unwrap_or_default();
+    budget
+        .count(entries, bytes)
+        .map_err(|why| ImageError::Archive {
+            file: source.label.clone(),
+            error: why.in_archive(),
+        })
+}
+
 /// Makes sure the layer is in the store.
 fn ensure(
     store: &Path,
     source: &Source,
     layer: &Layer,
+    incoming: Option<&IncomingLayers>,
     budget: &mut Budget,
 ) -> Result<(), ImageError> {
     let published = store.join("layers").join(&layer.diff);
     let exists = published.join("fs").is_dir();
-    if exists && implied::is_recorded(&published) {
+    if is_stored(store, &layer.diff) {
         // Cached layers count too, or the limits would depend on earlier pulls.
-        let (entries, bytes) = usage(&published).unwrap_or_default();
-        return budget
-            .count(entries, bytes)
-            .map_err(|why| ImageError::Archive {
-                file: source.label.clone(),
-                error: why.in_archive(),
-            });
+        return count(source, &published, budget);
     }
-    let staging_dir = store.join("tmp").join(&layer.diff);
-    let result = unpack_into(source, layer, &staging_dir, budget).and_then(|()| match exists {
+    let (staging_dir, unpacked) = match incoming.and_then(|it| it.unpacked(&layer.diff)) {
+        Some(dir) => (dir.clone(), count(source, &dir, budget)),
+        None => {
+            let dir = store.join("tmp").join(&layer.diff);
+            (dir.clone(), unpack_into(source, layer, &dir, budget))
+        }
+    };
+    let result = unpacked.and_then(|()| match exists {
         true => implied::backfill(&staging_dir, &published),
         false => publish(&staging_dir, &published),
     });
@@ -112,7 +132,8 @@ pub(super) fn put(
     result
 }
 
-fn unpack_into(
+/// Unpacks and verifies a layer. Needs no lock if `staging_dir` belongs to the caller.
+pub(super) fn unpack_into(
     source: &Source,
     layer: &Layer,
     staging_dir: &Path,
@@ -140,7 +161,7 @@ fn unpack_into(
         .map_err(to_error)?;
     let opened = OwnedFd::from(File::open(&root).map_err(to_error)?);
     let (entries, bytes) = (budget.entries(), budget.bytes());
-    let implied_dirs = unpack(source, layer, blob, opened, budget)?;
+    let implied_dirs = unpack(source, layer, blob, (opened, staging_dir), budget)?;
     let usage = (budget.entries() - entries, budget.bytes() - bytes);
     write_summary(staging_dir, usage, &implied_dirs).map_err(to_error)
 }
@@ -159,7 +180,7 @@ fn unpack(
     source: &Source,
     layer: &Layer,
     blob: Slice,
-    root: OwnedFd,
+    (root, staging_dir): (OwnedFd, &Path),
     budget: &mut Budget,
 ) -> Result<Vec<Vec<u8>>, ImageError> {
     let to_error = |error| ImageError::Archive {
@@ -170,7 +191,7 @@ fn unpack(
     let stream_max = budget.stream_max();
     let stream =
         decompress(blob, budget.limits, stream_max).map_err(|why| to_error(why.in_archive()))?;
-    let (metered, unpacked) = MeteredReader::new(stream.reader);
+    let (metered, unpacked) = MeteredReader::new(ReserveCheck::new(stream.reader, staging_dir));
     let rules = UnpackRules {
         owners: owners(),
         snapshot: false,

@@ -1,6 +1,7 @@
 //! Tracks and limits the resources used to unpack an archive.
 
 use std::path::Path;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use super::disk::DiskGuard;
 use super::error::ArchiveViolation;
@@ -66,6 +67,8 @@ pub(crate) struct Budget {
     bytes: u64,
     metadata: usize,
     disk: Option<DiskGuard>,
+    /// The budget of the whole image, if this one counts a single layer.
+    total: Option<Arc<Mutex<Self>>>,
 }
 
 impl Budget {
@@ -76,7 +79,22 @@ impl Budget {
             bytes: 0,
             metadata: 0,
             disk: None,
+            total: None,
         }
+    }
+
+    /// Creates the budget of one of several archives that share `total`.
+    pub(crate) fn part_of(total: &Arc<Mutex<Self>>, dir: &Path) -> Self {
+        let limits = total.lock().unwrap_or_else(PoisonError::into_inner).limits;
+        Self {
+            total: Some(Arc::clone(total)),
+            ..Self::on_disk(limits, dir)
+        }
+    }
+
+    fn with_total<T>(&self, apply: impl FnOnce(&mut Self) -> T) -> Option<T> {
+        let total = self.total.as_ref()?.lock();
+        Some(apply(&mut total.unwrap_or_else(PoisonError::into_inner)))
     }
 
     /// Creates a budget that also rejects entries that do not fit on the file system of `dir`.
@@ -93,7 +111,8 @@ impl Budget {
         if self.metadata > METADATA_MAX {
             return Err(ArchiveViolation::TooMuchMetadata);
         }
-        Ok(())
+        let in_total = self.with_total(|total| total.charge_metadata(bytes));
+        in_total.unwrap_or(Ok(()))
     }
 
     /// Counts one entry that declares `size` bytes of content.
@@ -119,7 +138,8 @@ impl Budget {
                 max: self.limits.bytes_max,
             });
         }
-        Ok(())
+        let in_total = self.with_total(|total| total.count(entries, size));
+        in_total.unwrap_or(Ok(()))
     }
 
     /// Bytes counted so far.
@@ -134,6 +154,9 @@ impl Budget {
 
     /// The maximum length of a tar stream under the remaining budget, including headers and trailer.
     pub(crate) fn stream_max(&self) -> u64 {
+        if let Some(bytes) = self.with_total(|total| total.stream_max()) {
+            return bytes;
+        }
         let entries_left = self.limits.entries_max - self.entries.min(self.limits.entries_max);
         let bytes_left = self.limits.bytes_max - self.bytes.min(self.limits.bytes_max);
         // Header, padding and a moderate extended header per entry; 1 MiB for the trailer.

@@ -1,8 +1,9 @@
 //! On-disk image store. Records and layers are published by rename, so readers need no lock and a
-//! crash leaves partial data only in `tmp`.
+//! crash leaves partial data only in `incoming` and `tmp`.
 //!
 //! ```text
-//! lock                         held while loading, removing and collecting garbage
+//! lock                         held while publishing, removing and collecting garbage
+//! unpack-<n>.lock              held while unpacking a layer of a load
 //! images/<sha256 of name>      one JSON record per name
 //! replaced/<sha256 of digest>  record of an image whose name was reassigned
 //! layers/<diff digest>/fs      unpacked layer, read-only by convention
@@ -10,6 +11,7 @@
 //! layers/<diff digest>/usage   the layer's entries and bytes
 //! blobs/<digest>               archives of loaded and built layers
 //! builds/, steps/              running builds and their cache; see `build`
+//! incoming/<load>              unpublished layers of a running load, which locks the directory
 //! tmp/                         work in progress, cleared by the next lock holder
 //! ```
 
@@ -31,6 +33,7 @@ use sha2::{Digest as _, Sha256};
 use super::disk::DiskGuard;
 use super::error::ImageError;
 use super::implied;
+use super::incoming::{INCOMING_DIR, IncomingLayers};
 use super::layer;
 use super::limits::Limits;
 use super::manifest::{self, LayoutImage, StartConfig};
@@ -97,14 +100,14 @@ impl ImageStore {
             dir: dir.into(),
             limits,
         };
-        for part in ["", "images", "layers", "tmp"] {
+        for part in ["", "images", "layers", "tmp", INCOMING_DIR] {
             let path = store.dir.join(part);
             point!("image.store.before_make")
                 .and_then(|()| fs::create_dir_all(&path))
                 .map_err(|error| ImageError::store("cannot create", &path, error))?;
         }
         // Layers contain setuid programs, which the host's other users must not reach.
-        for part in ["layers", "tmp"] {
+        for part in ["layers", "tmp", INCOMING_DIR] {
             let path = store.dir.join(part);
             rustix::fs::chmod(&path, rustix::fs::Mode::RWXU).map_err(|error| {
                 ImageError::store("cannot protect", &path, std::io::Error::from(error))
@@ -123,6 +126,9 @@ impl ImageStore {
     /// If `name` is set, it becomes the image's only name and selects among several images in the
     /// archive. Otherwise the image gets all its names from the archive and is returned under the
     /// first.
+    ///
+    /// Layers unpack in parallel. For a pulled image, the layout may have a
+    /// [`PendingDownload`](crate::PendingDownload), and each layer then unpacks when it arrives.
     ///
     /// # Errors
     /// The error locates the problem in the archive. A rejected image leaves no new layers behind.
@@ -144,8 +150,15 @@ impl ImageStore {
             let why = "the image has no name; specify one";
             return Err(ImageError::layout(&source.label, why));
         };
-        let layers = self.unpack(&source, &found, &lock)?;
-        let blobs = match first.as_str().starts_with(PULLED_PREFIX) {
+        let is_pulled = first.as_str().starts_with(PULLED_PREFIX);
+        let mut incoming = IncomingLayers::create(self, &lock)?;
+        // A slow download must not keep other loads and builds waiting.
+        drop(lock);
+        incoming.unpack(&source, &found.layers, is_pulled.then_some(path))?;
+        let lock = self.lock(FileLock::acquire)?;
+        self.clear_tmp(&lock)?;
+        let layers = self.unpack(&source, &found, Some(&incoming), &lock)?;
+        let blobs = match is_pulled {
             true => None,
             false => self.keep_blobs(&source, &found),
         };
@@ -168,9 +181,10 @@ impl ImageStore {
         &self,
         source: &Source,
         image: &LayoutImage,
+        incoming: Option<&IncomingLayers>,
         _lock: &FileLock,
     ) -> Result<Vec<String>, ImageError> {
-        layer::ensure_all(&self.dir, source, &image.layers, self.limits)?;
+        layer::ensure_all(&self.dir, source, &image.layers, (self.limits, incoming))?;
         let mut layers = topmost_first(image.layers.iter().map(|layer| layer.diff.clone()));
         if let Some(correction) = implied::correction_layer(&self.dir, &layers)? {
             layers.insert(0, correction);
@@ -424,7 +438,8 @@ impl ImageStore {
         Ok((file, DiskGuard::new(&self.dir)))
     }
 
-    fn clear_tmp(&self, _lock: &FileLock) -> Result<(), ImageError> {
+    fn clear_tmp(&self, lock: &FileLock) -> Result<(), ImageError> {
+        IncomingLayers::remove_abandoned(&self.dir, lock);
         let tmp = self.dir.join("tmp");
         let store_error = |error: io::Error| ImageError::store("cannot clear", &tmp, error);
         let opened = File::open(&tmp).map_err(store_error)?;

@@ -4,6 +4,7 @@
 
 mod kit;
 
+mod arrivals;
 mod builds;
 mod damage;
 mod images;

@@ -370,6 +370,7 @@ fn check_no_temp_files(data: &Path) -> Result<()> {
         "worker/jobs",
         "worker/sandboxes",
         "worker/snapshots",
+        "images/incoming",
         "images/tmp",
         "images/images",
         "supervisor",
@@ -378,7 +379,7 @@ fn check_no_temp_files(data: &Path) -> Result<()> {
             let name = entry.file_name().to_string_lossy().into_owned();
             let is_temporary =
                 name.starts_with('.') || name.ends_with(".tmp") || name.ends_with(".new");
-            if is_temporary || dir == "images/tmp" {
+            if is_temporary || ["images/incoming", "images/tmp"].contains(&dir) {
                 left.push(format!("{dir}/{name}"));
             }
         }

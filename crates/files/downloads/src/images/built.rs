@@ -25,7 +25,13 @@ const BLOBS: &str = "blobs/sha256";
 const SETTINGS_MAX: usize = 64 << 10;
 
 impl ImageCache {
-    fn download_built(&self, digest: &str, dir: &Path, peers: &dyn Peers) -> io::Result<()> {
+    fn download_built(
+        &self,
+        digest: &str,
+        dir: &Path,
+        peers: &dyn Peers,
+        unpack: impl FnOnce(&Path) -> io::Result<()>,
+    ) -> io::Result<()> {
         let download = Download {
             scope: &self.scope,
             repositories: None,
@@ -34,7 +40,7 @@ impl ImageCache {
             max_size: self.max_size,
         };
         self.relink(&self.scope.digest_path("built", digest)?)?;
-        download.layout(digest, dir)
+        download.layout(digest, dir, unpack)
     }
 
     /// Restores a copy's blobs to the object directory, from which other nodes read. An object that
@@ -63,8 +69,7 @@ impl ImageCache {
         unpack: impl FnOnce(&Path) -> io::Result<()>,
     ) -> io::Result<bool> {
         self.get_or_fill(digest, BUILT_NAME, holder, |dir| {
-            self.download_built(digest, dir, peers)?;
-            unpack(dir)
+            self.download_built(digest, dir, peers, unpack)
         })
     }
 
@@ -75,7 +80,7 @@ impl ImageCache {
     pub fn hold(&self, digest: &str, peers: &dyn Peers) -> io::Result<(BuiltImage, PathBuf)> {
         let dir = self.scope.digest_path("built", digest)?;
         let _lock = FileLock::directory(&dir)?;
-        self.download_built(digest, &dir, peers)?;
+        self.download_built(digest, &dir, peers, |_| Ok(()))?;
         let (blobs, marker) = (dir.join(BLOBS), dir.join("held"));
         let image = describe(&blobs, digest)?;
         if !marker.exists() {

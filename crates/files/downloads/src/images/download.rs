@@ -1,12 +1,15 @@
 //! Downloads an image into an OCI layout, trying other nodes before the registry for each blob.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, Read};
 use std::path::Path;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::Ordering::{Relaxed, SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 
 use prism_fs::private_dir;
+use prism_image::PendingDownload;
 use prism_objects::pin;
 use prism_spec::ContentRange;
 use prism_types::Bytes;
@@ -22,7 +25,7 @@ use prism_http::Retry;
 const CONCURRENT_DOWNLOADS: usize = 3;
 pub(super) const INDEX_DEPTH_MAX: usize = 3;
 
-/// Progress of a pull, in bytes. When `done` equals `total`, the image is being unpacked.
+/// Progress of a pull, in bytes. When `done` equals `total`, the last layers are being unpacked.
 #[derive(Debug, Default)]
 pub struct Progress {
     /// Bytes available locally.
@@ -147,7 +150,13 @@ pub(super) struct Download<'a> {
 }
 
 impl Download<'_> {
-    pub(super) fn layout(&self, root_digest: &str, dir: &Path) -> io::Result<()> {
+    /// Calls `unpack` once the layout lacks only its layers, which arrive while it runs.
+    pub(super) fn layout(
+        &self,
+        root_digest: &str,
+        dir: &Path,
+        unpack: impl FnOnce(&Path) -> io::Result<()>,
+    ) -> io::Result<()> {
         let (blobs, mut digest) = (dir.join("blobs/sha256"), root_digest.to_owned());
         private_dir(&blobs)?;
         for _ in 0..INDEX_DEPTH_MAX {
@@ -158,13 +167,22 @@ impl Download<'_> {
                 digest = entry.sha256().to_owned();
                 continue;
             }
-            self.blobs(&document, &blobs)?;
+            let layers = self.admit(&document, &blobs)?;
+            if let Some(config) = &document.config {
+                self.blob(
+                    config.sha256(),
+                    config.size,
+                    &blobs,
+                    &AtomicBool::new(false),
+                )?;
+            }
             let entry = json!({"mediaType": "application/vnd.oci.image.manifest.v1+json", "digest": format!("sha256:{digest}"), "size": bytes.len()});
             fs::write(dir.join("oci-layout"), r#"{"imageLayoutVersion":"1.0.0"}"#)?;
-            return fs::write(
+            fs::write(
                 dir.join("index.json"),
                 json!({"schemaVersion": 2, "manifests": [entry]}).to_string(),
-            );
+            )?;
+            return self.layers_beside(&layers, dir, unpack);
         }
         Err(invalid("the image indexes are nested too deeply"))
     }
@@ -184,13 +202,15 @@ impl Download<'_> {
             })
     }
 
-    fn blobs(&self, manifest: &Document, dir: &Path) -> io::Result<()> {
+    /// Checks that the image fits. Returns its distinct layers, largest first, so that little is
+    /// left to unpack after the download.
+    fn admit<'m>(&self, manifest: &'m Document, dir: &Path) -> io::Result<Vec<(&'m str, u64)>> {
         let all = manifest
             .config
             .iter()
             .chain(&manifest.layers)
             .map(|blob| (blob.sha256(), blob.size));
-        let all = Vec::from_iter(BTreeMap::from_iter(all));
+        let mut all = Vec::from_iter(BTreeMap::from_iter(all));
         let (mut total, mut missing) = (0_u64, 0_u64);
         for (sha256, size) in &all {
             total = total.saturating_add(*size);
@@ -218,32 +238,61 @@ impl Download<'_> {
         }
         self.progress.done.store(total - missing, Relaxed);
         self.progress.total.store(total, Relaxed);
-        let next = AtomicUsize::new(0);
+        let config = manifest.config.as_ref().map(Descriptor::sha256);
+        all.retain(|(sha256, _)| Some(*sha256) != config);
+        all.sort_by_key(|(_, size)| Reverse(*size));
+        Ok(all)
+    }
+
+    /// Downloads the layers while `unpack` runs. If either fails, the other stops.
+    fn layers_beside(
+        &self,
+        layers: &[(&str, u64)],
+        dir: &Path,
+        unpack: impl FnOnce(&Path) -> io::Result<()>,
+    ) -> io::Result<()> {
+        let (pending, is_refused) = (PendingDownload::begin(dir)?, AtomicBool::new(false));
+        let (blobs, next) = (dir.join("blobs/sha256"), AtomicUsize::new(0));
         let work = || {
-            while let Some((sha256, size)) = all.get(next.fetch_add(1, Relaxed)) {
-                self.blob(sha256, *size)
-                    .inspect_err(|_| next.store(all.len(), Relaxed))?;
-                pin(&self.scope.object(sha256)?, &dir.join(sha256))?;
+            while let Some((sha256, size)) = layers.get(next.fetch_add(1, Relaxed)) {
+                self.blob(sha256, *size, &blobs, &is_refused)
+                    .inspect_err(|_| next.store(layers.len(), Relaxed))?;
             }
             Ok(())
         };
-        std::thread::scope(|threads| {
+        let has_failed = AtomicBool::new(false);
+        let (downloaded, unpacked) = std::thread::scope(|threads| {
             let all = [(); CONCURRENT_DOWNLOADS].map(|()| threads.spawn(work));
-            all.into_iter().try_for_each(|thread| {
-                thread
-                    .join()
-                    .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
-            })
-        })
+            let download = threads.spawn(|| {
+                let results = all.map(join);
+                let result = results.into_iter().collect::<io::Result<()>>();
+                has_failed.store(result.is_err() && !is_refused.load(SeqCst), SeqCst);
+                result.and_then(|()| pending.finish())
+            });
+            let unpacked = unpack(dir).inspect_err(|_| is_refused.store(true, SeqCst));
+            (join(download), unpacked)
+        });
+        // Report the first failure, because it caused the other.
+        match has_failed.into_inner() {
+            true => downloaded,
+            false => unpacked.and(downloaded),
+        }
     }
 
-    fn blob(&self, sha256: &str, size: u64) -> io::Result<()> {
+    /// Fetches a blob and links it into `dir`, unless `is_refused` is set first.
+    fn blob(&self, sha256: &str, size: u64, dir: &Path, is_refused: &AtomicBool) -> io::Result<()> {
+        let check_wanted = || match is_refused.load(Relaxed) {
+            true => Err(invalid("the image was refused")),
+            false => Ok(()),
+        };
+        check_wanted()?;
         let count = |bytes: usize| {
             self.progress.done.fetch_add(bytes as u64, Relaxed);
         };
         let from_registry = |repository: &Repository| {
             let mut open = None;
             self.scope.fetch(self.scope.missing(&[(sha256, size)])?, |batch| {
+                check_wanted()?;
                 let mut data = Vec::new();
                 for piece in batch.iter().filter(|piece| piece.length > 0) {
                     let mut body = open.take().map_or_else(|| repository.blob(sha256, piece.offset), Ok)?;
@@ -261,6 +310,13 @@ impl Download<'_> {
         from_peers.or_else(|error| {
             let repositories = self.repositories.as_deref().ok_or(error)?;
             first_success(repositories, Retry::Transient, from_registry)
-        })
+        })?;
+        pin(&self.scope.object(sha256)?, &dir.join(sha256))
     }
+}
+
+fn join<T>(thread: std::thread::ScopedJoinHandle<'_, T>) -> T {
+    thread
+        .join()
+        .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }

@@ -113,7 +113,8 @@ impl ImageCache {
     }
 
     /// Downloads and unpacks an image by digest unless it is cached, and returns whether it was
-    /// new. The image is pinned while the file `holder` exists.
+    /// new. The image is pinned while the file `holder` exists. `unpack` gets a layout with a
+    /// [`prism_image::PendingDownload`].
     ///
     /// # Errors
     /// Fails if the download or `unpack` fails. Only verified blobs are then retained, for a day.
@@ -133,7 +134,7 @@ impl ImageCache {
                 progress,
                 max_size: self.max_size,
             };
-            let result = download.layout(digest, dir).and_then(|()| unpack(dir));
+            let result = download.layout(digest, dir, unpack);
             if result.is_err() {
                 // Make the next pull resolve the tag again.
                 let _ = fs::remove_file(self.tag(image)?);

@@ -82,7 +82,10 @@ impl BuildWorkspace<'_> {
         let source =
             Source::open(dir, self.store.limits, || self.store.spool()).map_err(invalid)?;
         let image = manifest::find(&source, None).map_err(invalid)?;
-        let unpacked = self.store.unpack(&source, &image, &lock).map_err(invalid)?;
+        let unpacked = self
+            .store
+            .unpack(&source, &image, None, &lock)
+            .map_err(invalid)?;
         for name in &unpacked {
             self.pin_unpacked(name, &lock)?;
         }

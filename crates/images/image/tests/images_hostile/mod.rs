@@ -42,7 +42,7 @@ fn assert_rejected(case: &str, path: &Path, name: Option<&str>, expected: &str) 
         error.len() < 1500 && !error.contains('\0'),
         "{case}: {error}"
     );
-    for part in ["layers", "tmp", "images"] {
+    for part in ["layers", "incoming", "tmp", "images"] {
         let left = names(&dir.path().join("store").join(part));
         assert!(left.is_empty(), "{case}: left {left:?} in {part}");
     }

@@ -1,19 +1,16 @@
-//! `python-upload`: times a one-line script whose Python must be uploaded to a new `prismd dev`.
+//! `python-upload`: times a one-line script in a venv whose Python must be uploaded to a new `prismd dev`.
 
-use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Instant;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 
-use crate::shell::Shell;
-use crate::stats::round;
+use crate::dev_server::{DevServer, FinishedRun};
+use crate::release_pair::released_bin_dir;
+use crate::shell::timed;
+use crate::stats::{median, ratio, round};
 use crate::{Scale, servers};
-
-/// Names a directory with `prismd` and `prismctl` of release 97f93f76.
-const RELEASED_VARIABLE: &str = "PRISM_AGENTS_RELEASED_BIN_DIR";
 
 pub fn run(scale: Scale) -> Result<Value> {
     let Some(python) = pyenv_prefix() else {
@@ -23,23 +20,38 @@ pub fn run(scale: Scale) -> Result<Value> {
     let mut read_all = Command::new("sh");
     read_all.args(["-c", r#"find "$0" -type f -exec cat {} + > /dev/null"#]);
     read_all.arg(&python).status()?;
+    let venv = tempfile::tempdir()?;
+    let mut create = Command::new(python.join("bin/python3"));
+    timed(
+        create
+            .args(["-m", "venv", "--without-pip"])
+            .arg(venv.path()),
+    )?;
 
-    let current = Installation::start(&servers::bin_dir()?)?;
-    let (first_s, messages) = current.run_script(&python)?;
-    let (second_s, _) = current.run_script(&python)?;
-    drop(current);
-    let uploaded_mib =
-        uploaded_mib(&messages).with_context(|| format!("no upload was reported: {messages}"))?;
+    let (mut first, mut second) = (Vec::new(), Vec::new());
+    // Deleting a store slows the next round down, so all of them stay until the end.
+    let mut stopped = Vec::new();
+    for _ in 0..scale.pick(3, 1) {
+        let mut server = DevServer::start(&servers::bin_dir()?)?;
+        first.push(run_script(&server, venv.path())?);
+        second.push(run_script(&server, venv.path())?);
+        server.shell.stop_daemons();
+        stopped.push(server);
+    }
+    let seconds =
+        |runs: &[FinishedRun]| median(runs.iter().map(|run| run.duration).collect()).as_secs_f64();
     let mut metrics = json!({
         "quick": scale.quick,
-        "first_s": round(first_s),
-        "second_s": round(second_s),
-        "uploaded_mib": round(uploaded_mib),
+        "first_s": round(seconds(&first)),
+        "second_s": round(seconds(&second)),
+        "uploaded_mib": round(uploaded_mib(&first[0].stderr)),
     });
-    if let Some(dir) = std::env::var_os(RELEASED_VARIABLE).filter(|dir| !dir.is_empty()) {
-        let (released_s, _) = Installation::start(Path::new(&dir))?.run_script(&python)?;
+    if let Some(dir) = released_bin_dir() {
+        let run = run_script(&DevServer::start(&dir)?, venv.path())?;
+        let released_s = run.duration.as_secs_f64();
         metrics["released_first_s"] = json!(round(released_s));
-        metrics["speedup"] = json!(round(released_s / first_s));
+        metrics["released_uploaded_mib"] = json!(round(uploaded_mib(&run.stderr)));
+        metrics["speedup"] = json!(ratio(released_s, seconds(&first)));
     }
     Ok(metrics)
 }
@@ -53,55 +65,23 @@ fn pyenv_prefix() -> Option<PathBuf> {
     (!is_system && prefix.join("bin/python3").is_file()).then_some(prefix)
 }
 
-/// One build's `prismd dev` and `prismctl`, with an empty store and digest cache.
-struct Installation {
-    shell: Shell,
-    prismctl: OsString,
+fn run_script(server: &DevServer, venv: &Path) -> Result<FinishedRun> {
+    let command = ["python3", "-c", "print('hello')"];
+    let run = server.run(("--python", venv.as_os_str()), &command)?;
+    ensure!(run.stdout.starts_with("hello"), "it printed {}", run.stdout);
+    Ok(run)
 }
 
-impl Installation {
-    fn start(bin_dir: &Path) -> Result<Self> {
-        let (mut shell, bin_dir) = (Shell::new()?, bin_dir.canonicalize()?);
-        std::fs::write(shell.home().join("hello.py"), "print('hello')\n")?;
-        std::os::unix::fs::symlink(bin_dir.join("prismd"), shell.home().join("prismd"))?;
-        shell.daemon(
-            "./prismd dev --data-dir data --api 127.0.0.1:0 --pressure-threshold 0.97",
-            "grep -q 'prismd is ready' log",
-        )?;
-        // The server syncs its file system, and must not wait for earlier writes.
-        shell.time("sync -f .")?;
-        let prismctl = bin_dir.join("prismctl").into_os_string();
-        Ok(Self { shell, prismctl })
-    }
-
-    /// Returns the duration in seconds and the standard error.
-    fn run_script(&self, python: &Path) -> Result<(f64, String)> {
-        let mut command = self.shell.command("env")?;
-        command.arg(&self.prismctl);
-        command.args(["run", "--new", "--file", "hello.py", "--python"]);
-        command.arg(python).args(["--", "python3", "hello.py"]);
-        let start = Instant::now();
-        let output = command.output()?;
-        let seconds = start.elapsed().as_secs_f64();
-        let messages = String::from_utf8_lossy(&output.stderr).into_owned();
-        ensure!(
-            output.status.success() && output.stdout.starts_with(b"hello"),
-            "the script failed: {messages}"
-        );
-        Ok((seconds, messages))
-    }
-}
-
-/// Reads the size from a line such as `uploaded 565 MiB from DIR`.
-fn uploaded_mib(messages: &str) -> Option<f64> {
-    let line = messages
-        .lines()
-        .find_map(|line| line.strip_prefix("uploaded "))?;
-    let mut words = line.split(' ');
-    let number: f64 = words.next()?.parse().ok()?;
-    match words.next()? {
-        "MiB" => Some(number),
-        "GiB" => Some(number * 1024.0),
-        _ => None,
-    }
+/// Adds the sizes in lines such as `uploaded 565 MiB from DIR`.
+fn uploaded_mib(messages: &str) -> f64 {
+    let size = |line: &str| {
+        let mut words = line.strip_prefix("uploaded ")?.split(' ');
+        let number: f64 = words.next()?.parse().ok()?;
+        match words.next()? {
+            "MiB" => Some(number),
+            "GiB" => Some(number * 1024.0),
+            _ => None,
+        }
+    };
+    messages.lines().filter_map(size).sum()
 }

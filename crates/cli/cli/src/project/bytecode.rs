@@ -1,9 +1,32 @@
-//! Finds the bytecode caches that are not worth uploading with an environment.
+//! Finds the bytecode caches that are not worth uploading with an environment, or are missing.
 //!
 //! Python compiles a module whose cache is missing, so a wrong guess only slows an import.
 //! A tree's version ignores these caches, so leaving them out does not start a new run.
 
+use std::path::Path;
+
 use prism_spec::JobSpec;
+
+use super::{note, packages};
+
+/// Warns about a uv environment without bytecode. A node compiles only uploads, which never change.
+pub(super) fn warn_if_missing(mounted: &Path) {
+    let settings = std::fs::read_to_string(mounted.join("pyvenv.cfg")).unwrap_or_default();
+    if !settings.lines().any(|line| line.starts_with("uv =")) {
+        return;
+    }
+    let entries = packages::site_packages(mounted).flat_map(|site| prism_fs::entries(&site));
+    let mut packages = entries
+        .map(|(_, path)| path)
+        .filter(|path| path.join("__init__.py").exists())
+        .peekable();
+    if packages.peek().is_some() && !packages.any(|path| path.join("__pycache__").exists()) {
+        note(&format!(
+            "{} has no bytecode, so every task compiles its imports: run `uv sync --compile-bytecode`",
+            mounted.display()
+        ));
+    }
+}
 
 /// Whether a job appears to run Python with `-O`, `-OO` or `PYTHONOPTIMIZE`.
 pub(super) fn is_optimised(spec: &JobSpec) -> bool {

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use prism_spec::{ImageRef, Submission, TASK_DIR};
 
-use super::{activation, add_tree, job_words, packages, scan, uv};
+use super::{activation, add_tree, base_packages, job_words, packages, scan, uv};
 use crate::volumes::expand_home;
 
 fn variable(name: &str) -> Option<PathBuf> {
@@ -128,7 +128,7 @@ fn find_active(submission: &Submission, project: Option<&Path>) -> Option<PathBu
 }
 
 /// Returns the base installations that an environment's interpreter links to.
-fn installations(prefix: &Path) -> Vec<PathBuf> {
+pub(super) fn installations(prefix: &Path) -> Vec<PathBuf> {
     let links = std::iter::successors(interpreter(prefix), |link| {
         Some(link.parent()?.join(fs::read_link(link).ok()?))
     })
@@ -243,11 +243,9 @@ pub(super) fn find(
         dirs.push(prefix);
     }
     if project.is_some()
-        && variables.iter().all(|(name, venv)| {
-            *name != "VIRTUAL_ENV"
-                || fs::read_to_string(venv.join("pyvenv.cfg"))
-                    .is_ok_and(|text| text.contains("site-packages = true"))
-        })
+        && variables
+            .iter()
+            .all(|(name, venv)| *name != "VIRTUAL_ENV" || base_packages::are_included_by(venv))
     {
         variables.extend(add_user_packages(submission, project, &mut dirs)?);
     }

@@ -1,6 +1,7 @@
 //! Collects a project's directory and environment for upload to a server.
 
 mod activation;
+mod base_packages;
 mod bytecode;
 pub mod environment;
 mod hashing;

@@ -166,9 +166,17 @@ pub(crate) fn bind_source(
 
 /// Builds the manifest of an environment, without `.git`, unneeded bytecode caches, or conda's
 /// package cache and nested environments. `is_optimised` says whether the job uses `python -O`.
-pub(super) fn environment(root: &Path, is_optimised: bool) -> io::Result<Manifest> {
-    let is_conda = root.join("conda-meta").is_dir();
+/// The directories in `emptied` are listed without their contents.
+pub(super) fn environment(
+    root: &Path,
+    is_optimised: bool,
+    emptied: &[PathBuf],
+) -> io::Result<Manifest> {
+    let (is_conda, emptied) = (root.join("conda-meta").is_dir(), emptied.to_vec());
     let is_included = move |entry: &ignore::DirEntry| {
+        if emptied.iter().any(|dir| entry.path().parent() == Some(dir)) {
+            return false;
+        }
         entry.depth() > 1
             || !(entry.file_name() == ".git"
                 || is_conda

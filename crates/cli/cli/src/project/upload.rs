@@ -14,7 +14,7 @@ use prism_spec::{BATCH_BYTES, ContentRange, Manifest, ManifestEntry, Submission,
 use prism_types::{FailureCause, Right};
 use serde_json::Value;
 
-use super::{Progress, add_tree, bytecode, note, scan};
+use super::{Progress, add_tree, base_packages, bytecode, note, scan};
 use crate::exit::Failure;
 use crate::output::human;
 use crate::server::Server;
@@ -83,15 +83,22 @@ pub async fn inputs(server: &Server, submission: &mut Submission) -> Result<(), 
             && !crate::offload_args::may_leave(&submission.spec)
             && can_mount_local_dirs(server).await == Some(true);
     let is_optimised = bytecode::is_optimised(&submission.spec);
+    let hidden = match can_mount {
+        true => Vec::new(),
+        false => base_packages::hidden(submission),
+    };
     for dir in std::mem::take(&mut submission.local.environments) {
         if can_mount {
+            if submission.spec.isolation.is_isolated() {
+                bytecode::warn_if_missing(Path::new(&dir));
+            }
             submission.spec.volumes.push(VolumeSpec {
                 path: dir.clone(),
                 at: dir,
                 read_only: true,
             });
         } else {
-            let manifest = scan::environment(Path::new(&dir), is_optimised)
+            let manifest = scan::environment(Path::new(&dir), is_optimised, &hidden)
                 .map_err(|e| Failure::file(format!("cannot read the environment {dir}: {e}")))?;
             add_tree(submission, Path::new(&dir), manifest, &dir);
         }

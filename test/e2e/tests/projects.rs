@@ -1,6 +1,7 @@
 //! Tests that a project runs unmodified with its environment, data, images and secrets, and that its output files are returned.
 
 mod bucket;
+mod bytecode;
 mod choosing;
 mod folders;
 mod images;

@@ -21,6 +21,7 @@ pub use images::{
 };
 pub use prism_http::OutageRetry;
 pub use prism_http::roots_pem;
+pub use prism_image::usable_space;
 pub use registry::{Reference, Registries};
 pub use store::{Peers, Scope, Store};
 pub use trees::Tree;

@@ -1,5 +1,6 @@
 //! Uploaded directories in `SCOPE/trees/SHA256`. `objects` links to each file's content, `held`
 //! marks a complete upload and is hard-linked by each job, and `layer/work` is built on first use.
+//! `SCOPE/bytecode/KEY` holds compiled copies of trees, and is retained in the same way.
 
 use std::fs::{self, File, Permissions};
 use std::io;
@@ -59,8 +60,25 @@ impl Scope {
         replace(&dir.join("held"), b"")
     }
 
+    /// Returns the directory for the bytecode with this key. It is retained for as long as the
+    /// directory `holder` exists.
+    ///
+    /// # Errors
+    /// Fails if the key is not a digest, or on a disk error.
+    pub fn hold_bytecode(&self, key: &str, holder: &Path) -> io::Result<PathBuf> {
+        let dir = self.digest_path("bytecode", key)?;
+        let (_lock, held) = (FileLock::directory(&dir)?, dir.join("held"));
+        if !held.exists() {
+            File::create(&held)?;
+        }
+        private_dir(holder)?;
+        pin(&held, &holder.join(key))?;
+        Ok(dir)
+    }
+
     pub(crate) fn sweep_trees(&self) {
-        for (_, dir) in entries(&self.0.join("trees")) {
+        let kinds = ["trees", "bytecode"].map(|kind| entries(&self.0.join(kind)));
+        for (_, dir) in kinds.into_iter().flatten() {
             let (held, lock) = (dir.join("held"), FileLock::try_directory(&dir));
             if lock.is_some()
                 && UseTime::Changed.idle_for(if held.exists() { &held } else { &dir })

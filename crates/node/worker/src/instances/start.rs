@@ -119,14 +119,36 @@ async fn inherit_files(
     Some(inherited.await?.map_err(failed))
 }
 
+/// Mounts the compiled copies of the instance's Python directories, where they exist.
+async fn use_bytecode(
+    shared: &Arc<WorkerShared>,
+    record: &SavedInstance,
+    staged: &mut StagedInstance,
+) -> Result<(), OperationError> {
+    if !staging::bytecode::applies_to(&record.spec) {
+        return Ok(());
+    }
+    let (id, spec, mut volumes) = (record.id.0, record.spec.clone(), staged.volumes.clone());
+    let replace = move |shared: &WorkerShared| {
+        let mounted = (&volumes[..], agents::staging::PYTHON_DIR);
+        for mount in staging::bytecode::stage_instance(shared, id, &spec, mounted) {
+            mount.apply(&mut volumes);
+        }
+        volumes
+    };
+    staged.volumes = blocking(shared, replace).await?;
+    Ok(())
+}
+
 async fn prepare(
-    shared: &WorkerShared,
+    shared: &Arc<WorkerShared>,
     registered: &RegisteredDriver,
     record: &SavedInstance,
     staged: &mut StagedInstance,
     cancel: &CancellationToken,
 ) -> Result<Option<ImageRef>, OperationError> {
     let (id, spec) = (record.id, &*record.spec);
+    use_bytecode(shared, record, staged).await?;
     let mut prepared = registered.driver.prepare(id, spec, staged).await;
     // Building a guest's boot files can outlast the lease. They are cached for the second try.
     let is_guest_agent = spec.agent.is_some() && spec.is_guest();

@@ -21,6 +21,9 @@ impl Worker {
     fn on_batch(&mut self, batch: Vec<RunEvent>) {
         let mut returned = Vec::new();
         for mut event in batch {
+            if self.shared.bytecode.on_event(&event) {
+                continue;
+            }
             match &mut event {
                 RunEvent::Exited { id, report } => self.detach(id, report),
                 RunEvent::Returned { id } => self.shared.gpus.release(id),

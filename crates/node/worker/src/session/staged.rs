@@ -28,7 +28,7 @@ enum StagingPhase {
 pub(super) enum StagingEvent {
     Request(PendingRequest),
     OffersRefreshed,
-    Staged(JobId, Result<StagedInputs, StagingError>),
+    Staged(JobId, Result<Box<StagedInputs>, StagingError>),
     /// The volumes over their size limit, and how long measuring took.
     VolumesMeasured(BTreeMap<String, (u64, String)>, Duration),
 }
@@ -128,9 +128,7 @@ impl Worker {
             }
             StagingEvent::Staged(job, Ok(staged)) => {
                 staging.unready.remove(&job);
-                staging
-                    .jobs
-                    .insert(job, StagingPhase::Ready(Box::new(staged)));
+                staging.jobs.insert(job, StagingPhase::Ready(staged));
             }
             StagingEvent::Staged(job, Err(why)) => drop(
                 staging
@@ -165,6 +163,7 @@ impl Worker {
             let stage = move || {
                 link.wait()
                     .and_then(|link| staging::stage_job(&shared, job, &spec, link))
+                    .map(Box::new)
             };
             if self
                 .staging

@@ -5,6 +5,7 @@ pub(crate) mod bucket_inputs;
 pub(crate) mod build_caches;
 pub(crate) mod build_step;
 pub(crate) mod built_images;
+pub(crate) mod bytecode;
 pub(crate) mod data_requester;
 pub(crate) mod directory_keys;
 mod error;
@@ -77,6 +78,7 @@ pub(crate) struct StagedInputs {
     pub meter_link: Option<ServiceLink>,
     pub layers: Vec<PathBuf>,
     pub volumes: Vec<Volume>,
+    pub compiled: Vec<bytecode::CompiledMount>,
     pub forbids_setuid: bool,
     pub devices: Vec<PathBuf>,
     pub network: Option<PathBuf>,
@@ -96,6 +98,9 @@ impl StagedInputs {
     pub(crate) fn add_to(&self, launch: &mut Launch) {
         launch.layers.extend(self.layers.iter().cloned());
         launch.volumes.extend_from_slice(&self.volumes);
+        for mount in &self.compiled {
+            mount.apply(&mut launch.volumes);
+        }
         launch.forbids_setuid |= self.forbids_setuid;
         launch.devices.extend_from_slice(&self.devices);
         if self.network.is_some() {
@@ -192,6 +197,7 @@ pub(crate) fn stage_job(
         secrets::share_files(&shared.config, job.0).map_err(field_error("secrets"))?;
     }
     stage_trees(shared, job.0, &spec.namespace, &spec.project, &mut staged)?;
+    staged.compiled = bytecode::stage_job(shared, job.0, spec, &staged.volumes);
     bucket_inputs::stage(&shared.config, job, spec, &mut staged)?;
     if service.is_some() {
         resolver::stage_gateway(&shared.config, job.0, &[], &mut staged)?;
@@ -250,6 +256,7 @@ pub(crate) fn release(shared: &WorkerShared, job: JobId) {
     secrets::remove(config, job.0);
     // The file usually does not exist.
     let _ = std::fs::remove_file(owner_dir(config, job.0).join("image"));
+    let _ = std::fs::remove_dir_all(owner_dir(config, job.0).join("bytecode"));
 }
 
 /// Deletes the files of removed work. Leftovers are found by a later query to the leader.

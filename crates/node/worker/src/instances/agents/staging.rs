@@ -16,7 +16,7 @@ use crate::instances::operations::blocking;
 use crate::session::WorkerShared;
 use crate::staging::program_owner;
 
-const PYTHON_DIR: &str = "/run/prism-python";
+pub(crate) const PYTHON_DIR: &str = "/run/prism-python";
 
 /// Adds the variables of an agent's program and commands.
 pub(crate) fn add_variables(spec: &InstanceSpec, env: &mut StagedEnv) {

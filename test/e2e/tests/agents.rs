@@ -17,7 +17,9 @@ every_test!(group(agents), needs(namespaces));
 pub(crate) fn run(account: &str, script: &str) {
     // The ordinary account may be unable to read the checkout.
     let tests = TestEnv::repo("test/e2e/tests");
-    let prepare = format!("cp '{tests}'/{{operations/machines.sh,agents/shell/*.*,agents/replay/slot_files.py}} .");
+    let prepare = format!(
+        "cp '{tests}'/{{operations/machines.sh,agents/shell/*.*,agents/replay/slot_files.py}} ."
+    );
     let lines = format!(". ./machines.sh; . ./helpers.sh; . ./{script}; shut_down");
     on_machine_as(account, &prepare, &lines);
 }

@@ -23,7 +23,10 @@ mod streams;
 mod table_keys;
 pub mod versions;
 
-pub use agent_host::{HostCall, HostReply, HostRequest, OpenStep, RunStatus, TurnStatus};
+pub use agent_host::{
+    HostCall, HostReply, HostRequest, OpenStep, RecordedStep, RunStatus, TicketGrant,
+    TicketRequest, TicketedStep, TurnStatus,
+};
 pub use agent_link::{AgentCaller, AgentFrame, AgentResponder, CallerConnection};
 pub use binds::{BindCall, PathStatus, SkipReason, SkippedPaths};
 pub use build_step::BuildStepRequest;

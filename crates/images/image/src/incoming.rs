@@ -5,9 +5,10 @@ use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
+use parking_lot::Mutex;
 use prism_fs::{FileLock, is_locked, open_lock_file};
 
 use super::error::ImageError;
@@ -153,7 +154,7 @@ impl IncomingLayers {
             }
             work();
         });
-        let queue = queue.into_inner().unwrap_or_else(PoisonError::into_inner);
+        let queue = queue.into_inner();
         if let Some((_, error)) = queue.errors.into_iter().min_by_key(|it| it.0) {
             return Err(error);
         }
@@ -188,7 +189,7 @@ impl IncomingLayers {
                 Ok(slot) => slot,
                 Err(error) => {
                     let error = ImageError::store("cannot lock", &self.store, error);
-                    return lock(queue).errors.push((position, error));
+                    return queue.lock().errors.push((position, error));
                 }
             };
             // Another load may have published the layer meanwhile.
@@ -200,8 +201,8 @@ impl IncomingLayers {
                 Budget::part_of(total, &self.store),
             );
             match layer::unpack_into(source, layer, &dir, &mut budget) {
-                Ok(()) => drop(lock(queue).unpacked.insert(layer.diff.clone())),
-                Err(error) => lock(queue).errors.push((position, error)),
+                Ok(()) => drop(queue.lock().unpacked.insert(layer.diff.clone())),
+                Err(error) => queue.lock().errors.push((position, error)),
             }
             if is_downloading(source, layout).unwrap_or(false) {
                 // Publishing syncs again. This sync leaves less to write after the download.
@@ -224,10 +225,6 @@ fn remove(store: &Path, name: &str) {
     }
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 /// Waits for the lowest layer whose blob is there. Without a download, a missing blob is returned
 /// too, so that unpacking reports it.
 fn next_arrived<'a>(
@@ -236,7 +233,7 @@ fn next_arrived<'a>(
     queue: &Mutex<UnpackQueue<'a>>,
 ) -> Option<(usize, &'a Layer)> {
     loop {
-        let mut queue = lock(queue);
+        let mut queue = queue.lock();
         if queue.waiting.is_empty() || !queue.errors.is_empty() {
             return None;
         }

@@ -1,7 +1,9 @@
 //! Tracks and limits the resources used to unpack an archive.
 
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 use super::disk::DiskGuard;
 use super::error::ArchiveViolation;
@@ -85,7 +87,7 @@ impl Budget {
 
     /// Creates the budget of one of several archives that share `total`.
     pub(crate) fn part_of(total: &Arc<Mutex<Self>>, dir: &Path) -> Self {
-        let limits = total.lock().unwrap_or_else(PoisonError::into_inner).limits;
+        let limits = total.lock().limits;
         Self {
             total: Some(Arc::clone(total)),
             ..Self::on_disk(limits, dir)
@@ -93,8 +95,7 @@ impl Budget {
     }
 
     fn with_total<T>(&self, apply: impl FnOnce(&mut Self) -> T) -> Option<T> {
-        let total = self.total.as_ref()?.lock();
-        Some(apply(&mut total.unwrap_or_else(PoisonError::into_inner)))
+        Some(apply(&mut self.total.as_ref()?.lock()))
     }
 
     /// Creates a budget that also rejects entries that do not fit on the file system of `dir`.

@@ -36,4 +36,6 @@ pub use ingress::IngressAccess;
 pub use live_rules::replace_rules;
 pub use prism_meter::{MeterSettings, MeteredApi};
 pub use relay::maybe_relay;
-pub use settings::{Credential, GuestFiles, Settings, copy_authority, read_refusals, take_refusals};
+pub use settings::{
+    Credential, GuestFiles, Settings, copy_authority, read_refusals, take_refusals,
+};

@@ -78,7 +78,8 @@ class Replay(unittest.TestCase):
         self.assertEqual(self.stream.getvalue().splitlines(), expected)
 
     def test_a_process_that_is_killed_during_its_replay_loses_no_line(self) -> None:
-        program = "import sys; sys.stdout.reconfigure(line_buffering=True)" + REPLAY + "os.kill(os.getpid(), 9)"
+        prepare = "import sys; sys.stdout.reconfigure(line_buffering=True)"
+        program = prepare + REPLAY + "os.kill(os.getpid(), 9)"
         self.assertEqual(run_agent(program).stdout, "[prism replay] held\n")
 
     def test_a_replay_that_diverges_shows_its_output_since_the_last_recorded_step(self) -> None:

@@ -1,8 +1,8 @@
 """Marks the output of a replay, so that the log does not show old lines again.
 
-While a recorded step lies ahead, each line is written with a mark, which Prism's log readers omit, and is also held.
-The request for such a step proves that an earlier process got this far, so the held output is dropped.
-In every other case it is written again, without the mark.
+While a recorded step lies ahead, each line is written with a mark, which Prism's log readers omit, and
+is also held. The request for such a step proves that an earlier process got this far, so the held output
+is dropped. In every other case it is written again, without the mark.
 """
 
 from __future__ import annotations

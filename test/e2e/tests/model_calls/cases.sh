@@ -150,7 +150,7 @@ egress_proxy() {
     /usr/bin/python3 proxy.py 3128 8443 > proxy.log 2>&1 &
     soon grep -q Listening secure.log; soon grep -q Listening proxy.log
     echo open-sesame | prismctl secret set --local key
-    says 200 env SSL_CERT_FILE=$PWD/root.pem HTTPS_PROXY=http://127.0.0.1:3128 https_proxy=http://127.0.0.1:3128 PRISM_EGRESS_PROXY=env \
+    says 200 env SSL_CERT_FILE="$PWD/root.pem" HTTPS_PROXY=http://127.0.0.1:3128 https_proxy=http://127.0.0.1:3128 PRISM_EGRESS_PROXY=env \
         prismctl run --name it --model-api openai=https://models.test/v1,secret=key --python none ask.py
     same "$(cat proxied) $(cut -d ' ' -f 1 served)" 'CONNECT models.test:443 open-sesame'
     has_the_servers_tokens it

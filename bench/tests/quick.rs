@@ -67,7 +67,7 @@ pub(crate) fn check(name: &str, metrics: &[&str], may_be_null: &[&str]) -> Value
 }
 
 #[test]
-#[needs(curl, frameworks)]
+#[needs(curl)]
 fn agent_step() {
     let metrics = &check("agent-step", &[], &[])["metrics"];
     let many = &metrics["many_agents"];
@@ -76,9 +76,29 @@ fn agent_step() {
         many["restate"]["steps"] == 100 || metrics["skipped"]["restate"].is_string(),
         "{metrics}"
     );
-    for (case, steps) in [("large_result", 20), ("sqlite_row", 10)] {
+    let one = &metrics["one_agent"];
+    assert!(
+        one["dbos"]["steps"] == 50 || metrics["skipped"]["dbos"].is_string(),
+        "{metrics}"
+    );
+    assert_eq!(one["prism_parking"]["steps"], 50, "{metrics}");
+    for (case, steps) in [
+        ("large_result", 20),
+        ("result_8_kib", 15),
+        ("sqlite_row", 10),
+    ] {
         assert_eq!(metrics[case]["prism"]["steps"], steps, "{metrics}");
     }
+    assert!(
+        metrics["replay"]["current"]["p50_ms"].is_number(),
+        "{metrics}"
+    );
+}
+
+#[test]
+#[needs(curl, frameworks)]
+fn agent_sleep() {
+    let metrics = &check("agent-sleep", &[], &[])["metrics"];
     assert!(metrics["wake"]["delivered_p50_ms"].is_number(), "{metrics}");
     let warm = &metrics["warm_wake"];
     assert!(
@@ -88,6 +108,14 @@ fn agent_step() {
     for kind in ["external", "sandboxed"] {
         let memory = &metrics["sleeping"][kind]["kib_per_agent"];
         assert!(memory.is_number(), "{metrics}");
+    }
+}
+
+#[test]
+fn agent_files() {
+    let metrics = &check("agent-files", &["samples"], &[])["metrics"];
+    for side in ["medium", "large", "workdir"] {
+        assert!(metrics[side]["one_file"]["ratio"].is_number(), "{metrics}");
     }
 }
 

@@ -15,7 +15,7 @@ use anyhow::{Result, ensure};
 
 use crate::plots;
 use crate::repo::Repo;
-use crate::test::released::{self, RELEASES};
+use crate::test::released::RELEASES;
 use options::{AllOptions, RunMode};
 use runner::BenchRunner;
 use saved::ResultStore;
@@ -30,15 +30,9 @@ pub fn main(repo: &Repo, args: &[String]) -> Result<ExitCode> {
     {
         return record(repo, name);
     }
-    let mut command = BenchRunner::build(repo)?.command();
-    // `--all` skips these slow builds, because the published tables do not compare releases.
-    for release in &RELEASES {
-        if let Some(bench) = release.bench.filter(|it| args.iter().any(|arg| arg == it)) {
-            eprintln!("preparing the earlier release for {bench}");
-            command.env(release.variable, released::binaries(repo, release)?);
-        }
-    }
-    crate::run_foreground(command.args(args))
+    let names = Vec::from_iter(args.iter().map(String::as_str));
+    let runner = BenchRunner::build(repo, &RELEASES, &names)?;
+    crate::run_foreground(runner.command().args(args))
 }
 
 /// Runs one benchmark and writes its blocks, which must have no figures from another run.
@@ -99,7 +93,8 @@ pub fn measure(repo: &Repo, store: &ResultStore, names: &[&str]) -> Result<()> {
     }
     runner::refuse_overrides()?;
     let source = saved::source_id(repo)?;
-    let runner = BenchRunner::build(repo)?;
+    // Building a release is slow, and the published tables compare only with the last one.
+    let runner = BenchRunner::build(repo, &RELEASES[RELEASES.len() - 1..], names)?;
     let mut failed = Vec::new();
     for (index, name) in names.iter().enumerate() {
         let progress = format!("[{}/{}] {name}", index + 1, names.len());

@@ -9,11 +9,17 @@ pub const BENCHES: &[&str] = &[
     "store-commit",
     "proxy",
     "python-upload",
+    "python-start",
     "microvm-start",
     "agent-step",
+    "agent-files",
+    "agent-sleep",
     "agent-turn",
+    "model-calls",
     "workload-start",
+    "workload-wake",
     "image-start",
+    "image-layers",
     "e2b-start",
     "beside-xargs",
     "beside-parallel",
@@ -31,6 +37,7 @@ pub const BENCHES: &[&str] = &[
     "burst",
     // Its results do not depend on timing, and the kernel can finish its cleanup meanwhile.
     "searches",
+    "workload-growth",
     "workload-burst",
 ];
 

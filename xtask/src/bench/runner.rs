@@ -8,6 +8,7 @@ use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
 use crate::repo::Repo;
+use crate::test::released::{self, Release};
 
 /// Time limit of one benchmark whose result is saved, so that a stuck one does not block the rest.
 const TIME_LIMIT: &str = "2h";
@@ -24,11 +25,13 @@ const OVERRIDES: [&str; 3] = [
 pub struct BenchRunner {
     root: PathBuf,
     program: PathBuf,
+    /// The variables that name the programs of earlier releases.
+    releases: Vec<(&'static str, PathBuf)>,
 }
 
 impl BenchRunner {
-    /// Builds the checkout.
-    pub fn build(repo: &Repo) -> Result<Self> {
+    /// Builds the checkout, and those of `candidates` that the named benchmarks compare it with.
+    pub fn build(repo: &Repo, candidates: &[Release], names: &[&str]) -> Result<Self> {
         // Located first, because the build may replace this executable.
         let program = std::env::current_exe()?.with_file_name("../release/prism-bench");
         // Benchmarks find the other programs next to their own. One build shares the libraries.
@@ -39,16 +42,24 @@ impl BenchRunner {
         }
         let built = cargo.status().context("cargo could not be started")?;
         ensure!(built.success(), "the build failed; nothing was measured");
+        let mut releases = Vec::new();
+        for release in candidates {
+            if let Some(name) = names.iter().find(|it| release.benches.contains(it)) {
+                eprintln!("preparing the earlier release for {name}");
+                releases.push((release.variable, released::binaries(repo, release)?));
+            }
+        }
         Ok(Self {
             root: repo.root.clone(),
             program,
+            releases,
         })
     }
 
     /// `prism-bench` without arguments.
     pub fn command(&self) -> Command {
         let mut command = Command::new(&self.program);
-        command.current_dir(&self.root);
+        command.current_dir(&self.root).envs(self.releases.clone());
         command
     }
 
@@ -58,6 +69,7 @@ impl BenchRunner {
         let output = tempfile::NamedTempFile::new()?;
         let status = Command::new("timeout")
             .current_dir(&self.root)
+            .envs(self.releases.clone())
             .args(["--foreground", TIME_LIMIT])
             .arg(&self.program)
             .arg(name)

@@ -16,8 +16,8 @@ use crate::repo::Repo;
 pub struct Release {
     /// Names a directory with the release's `prismd` and `prismctl`.
     pub variable: &'static str,
-    /// The benchmark that compares the checkout with this release.
-    pub bench: Option<&'static str>,
+    /// The benchmarks that compare the checkout with this release.
+    pub benches: &'static [&'static str],
     commit: &'static str,
     /// The tool that a test declares to get this release.
     tool: &'static str,
@@ -27,19 +27,27 @@ pub struct Release {
 pub const RELEASES: [Release; 3] = [
     Release {
         variable: "PRISM_RELEASED_BIN_DIR",
-        bench: Some("sandbox-start"),
+        benches: &["sandbox-start"],
         commit: "2cf3f6e3e0d0991aa9bfdbf69a891bae064962eb",
         tool: "release_2",
     },
     Release {
         variable: "PRISM_AGENTS_RELEASED_BIN_DIR",
-        bench: Some("python-upload"),
+        benches: &[],
         commit: "97f93f767db78b53eef9bc0031677425ddef0cb9",
         tool: "release_3",
     },
     Release {
         variable: "PRISM_FORMAT_4_BIN_DIR",
-        bench: None,
+        benches: &[
+            "agent-files",
+            "agent-step",
+            "image-layers",
+            "python-start",
+            "python-upload",
+            "workload-growth",
+            "workload-wake",
+        ],
         commit: "ccc7a3d85f9f7ad93631e4b482fc3e7ed92c3e3a",
         tool: "release_4",
     },

@@ -35,7 +35,7 @@ higher_budget() {
     echo "{sweep: them, space: {n: [1, 2, 3, 4]}, $common}" > sweep.yaml
     for file in job.yaml sweep.yaml; do
         : > served
-        prismctl run "$file" --max-model-tokens 60 || true
+        ends 3 prismctl run "$file" --max-model-tokens 60
         has_served 2
         prismctl run "$file" --max-model-tokens 120
         has_served 4

@@ -76,7 +76,7 @@ pub fn run_warm_wake(scale: Scale) -> Result<Value> {
     block_on(async { warm::measure(&AgentNode::start()?, scale).await })
 }
 
-/// The peers' journals are told apart by their length, so the step counts must differ.
+/// The check of a peer's journals finds each case by its length, so the step counts must differ.
 fn cases(scale: Scale) -> [(&'static str, StepCase); 5] {
     let case = |kind, beside, agents, steps| StepCase {
         kind,

@@ -33,7 +33,7 @@ static OVERLAYS_REPORT_OPENS: LazyLock<bool> = LazyLock::new(|| {
 
 type Exclusion<'a> = &'a dyn Fn(&ListedFile) -> bool;
 
-/// What has happened to a suspect since the last confirmation.
+/// The change of a path since the last confirmation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum PathChange {
     /// Its stamp is the same.

@@ -7,7 +7,9 @@ soon grep -q Listening mock.log
 # calls NAME EXPRESSION: prints the expression for each call, oldest first.
 calls() { prismctl calls "$1" -o json | field "$2 for call in reversed(items)"; }
 has_the_servers_tokens() { same "$(calls "$1" 'f"{call.input_tokens} {call.output_tokens}"')" "$(cut -d ' ' -f 2- served)"; }
-used() { prismctl usage -o json | field "sum(row.$1 for row in items)"; }
+# A node reports its totals after the program has its reply.
+has_counted() { soon usage_has_calls "$1"; }
+usage_has_calls() { same "$(prismctl usage -o json | field 'sum(row.model_calls for row in items)')" "$1"; }
 ask() { prismctl sandbox exec -i box -- python3 - "$@" < ask.py 2>> refusals; }
 create_box() { prismctl sandbox create --name box --memory 256Mi "${mock[@]:0:2}" "$@"; }
 
@@ -35,22 +37,20 @@ parallel_calls() {
     # Each call uses 30 tokens.
     start_server; create_box --max-model-tokens 300
     same "$(ask 100 | sort | uniq -c | xargs)" '10 200 90 402'
-    same "$(wc -l < served) $(used model_calls)" '10 10'
+    same "$(wc -l < served)" 10; has_counted 10
     prismctl model budget box --max-model-tokens 301
     same "$(ask 3 | sort | xargs)" '200 402 402'
 }
 
 early_disconnect() {
     start_server; create_box
-    prismctl sandbox exec -i box -- python3 - <<'PYTHON'
-import http.client, json
-connection = http.client.HTTPConnection("host.prism.internal", 8399, timeout=2)
+    # The program disconnects at the end of its input, once the server has the request.
+    soon test -s served | prismctl sandbox exec -i box -- python3 -c '
+import http.client, json, sys
+connection = http.client.HTTPConnection("host.prism.internal", 8399)
 connection.request("POST", "/v1/chat/completions", json.dumps({"model": "gpt-4o", "user": "gated"}))
-try:
-    connection.getresponse()
-except TimeoutError:
-    connection.close()
-PYTHON
+sys.stdin.read()
+connection.close()'
     touch gate
     soon says reported calls box call.metering
     has_the_servers_tokens box
@@ -164,7 +164,7 @@ failover() {
     crash s1; use s2; crash w1
     start w1 --role=worker --name=w1; soon prismctl sandbox exec box -- true
     same "$(ask 20 slow | sort | uniq -c | xargs)" '6 200 14 402'
-    same "$(wc -l < served) $(used model_calls)" '10 10'
+    same "$(wc -l < served)" 10; has_counted 10
 }
 
 coding_agent() {

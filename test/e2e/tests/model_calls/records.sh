@@ -8,7 +8,7 @@ refused_task() {
     ends 1 prismctl run --name it "${mock[@]}" --max-model-tokens 1 --file ask.py -- \
         'python3 ask.py; python3 ask.py 2> /dev/null; false' &> said
     says 'a model call was refused' cat said
-    same "$(used model_calls)" 1
+    has_counted 1
     prismctl job rm it; soon is_empty $hub/journals
 }
 
@@ -21,10 +21,10 @@ beam_outlives_daemon() {
     prismctl sweep run it.yaml --detach; soon has_served 2
     crash s1; touch outside/go; soon test -e outside/done
     serve s1; prismctl sweep wait it
-    same "$(prismctl sweep get it -o json | field best.result.model_tokens) $(used model_calls)" '90 3'
+    same "$(prismctl sweep get it -o json | field best.result.model_tokens)" 90; has_counted 3
     soon is_empty $hub/unrecorded
     crash s1; serve s1; healthy s1 s1
-    same "$(used model_calls)" 3
+    has_counted 3
 }
 
 higher_budget() {

@@ -4,8 +4,9 @@ start_server() { first "$@"; export XDG_CONFIG_HOME=$PWD/s1; healthy s1 s1; }
 fetch() { http-request -f "$@"; }
 # For TLS, cookies and other features that only curl has.
 curl_fetch() { curl -fsS --max-time 60 "$@"; }
-# Stops a node's daemon, instances, proxy and router.
-power_off() { halt "$1"; prismd end --data-dir="$1/data"; }
+# Stops a node's daemon, instances, proxy and router, and notes the time in milliseconds.
+declare -A powered_off_at
+power_off() { halt "$1"; prismd end --data-dir="$1/data"; powered_off_at[$1]=$(date +%s%3N); }
 
 # workload NAME FIELDS [FLAGS]
 # Without cgroups, the memory limit also counts the stacks of the server's threads.

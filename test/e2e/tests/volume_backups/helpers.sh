@@ -8,7 +8,12 @@ restic() {
 backup_ids() { volume backups "${1:-data}" -o json | field 'backup.id for backup in items'; }
 # directory NODE [VOLUME]
 directory() { echo "$PWD/$1/data/worker/volumes/default.${2:-data}"*/data; }
-runs_on() { soon says "RUNNING .* $1 " wl get "${2:-web}"; }
+# runs_on NODE [WORKLOAD]. Until a rebooted node has reported, the leader shows the run that ended with it.
+runs_on() { soon has_run_on "$@"; }
+has_run_on() {
+    local run="i.status == 'RUNNING' and i.node == '$1' and i.started > ${powered_off_at[$1]:-0}"
+    same "$(wl get "${2:-web}" -o json | field "any($run for i in instances)")" true
+}
 start_worker() { worker s1 w1; workers=(w1); }
 
 # start_web NODE [COMMAND]

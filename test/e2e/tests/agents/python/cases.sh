@@ -231,9 +231,10 @@ commits() {
     http-request -H "Authorization: Bearer $(context token)" "$(context api)/metrics" | sed -n 's/^prism_control_commits_total //p'
 }
 # Without tickets, each step costs two commits. A stalled machine lets some tickets expire.
+# A run also commits its CPU time once a second.
 costs_one_commit_each() {
-    local before; before=$(commits)
-    agent call tickets run "$1" && [ $(($(commits) - before)) -le $(($1 * 5 / 4 + 10)) ]
+    local before started=$SECONDS; before=$(commits)
+    agent call tickets run "$1" && [ $(($(commits) - before)) -le $(($1 * 5 / 4 + 10 + SECONDS - started)) ]
 }
 tickets() {
     submit_python tickets none tickets.py --detach

@@ -1,16 +1,18 @@
 # The name of an agent ends with its number of steps. Its second run waits at the test's signals.
 program() {
     call start '{}'
-    for number in $(seq "${PRISM_AGENT##*-}"); do
-        if [ "$PRISM_FENCE" = 2 ]; then
-            case $PRISM_AGENT:$number in
-                edited-*:6) once unrecorded ;;
-                *:1 | adopted-*:6) hold "$PRISM_AGENT-$number" ;;
+    if [ "$PRISM_FENCE" = 2 ]; then hold "$PRISM_AGENT-1"; fi
+    case $PRISM_AGENT in
+        counted-*) /usr/bin/python3 -IS /outside/many_steps.py "${PRISM_AGENT##*-}" ;;
+        *) for number in $(seq "${PRISM_AGENT##*-}"); do
+            case $PRISM_FENCE:$PRISM_AGENT:$number in
+                2:edited-*:6) once unrecorded ;;
+                2:adopted-*:6) hold "$PRISM_AGENT-6" ;;
             esac
-        fi
-        if begin "step-$number" '"skippable": false'; then effect "$PRISM_AGENT"; finish "step-$number" "$number"; fi
-        reply_has "\"result\":$number," || [ "$PRISM_FENCE" = 1 ]
-    done
+            if begin "step-$number" '"skippable": false'; then effect "$PRISM_AGENT"; finish "step-$number" "$number"; fi
+            reply_has "\"result\":$number," || [ "$PRISM_FENCE" = 1 ]
+        done ;;
+    esac
     if [ "$PRISM_FENCE" = 2 ]; then hold "$PRISM_AGENT-end"; fi
     step wake '"receive": {}'; once "new-$PRISM_AGENT"
 }
@@ -18,12 +20,13 @@ commands() { http-request -H "Authorization: Bearer $(context token)" "$(context
 wake() { launch "$1" 'idle_after: 200ms'; waits_in "$1" wake; agent send "$1" go; held_at "$1-1"; }
 # ran EFFECT TIMES
 ran() { same "$(grep -cx "$1" outside/effects)" "$2"; }
-start_server; prismctl node cordon s1; worker s1 w1
+cp many_steps.py outside; start_server; prismctl node cordon s1; worker s1 w1
 
-# The leader's work does not grow with the replay. Reports of usage are commands too.
+# The leader's work does not grow with the replay. A run also reports its CPU time, in one command a second.
 for steps in 40 80; do
-    name=counted-$steps; wake "$name"; before=$(commands)
-    release "$name-1"; held_at "$name-end"; (($(commands) - before < 30))
+    name=counted-$steps; wake "$name"; started=$SECONDS; before=$(commands)
+    release "$name-1"; held_at "$name-end"; used=$(($(commands) - before))
+    ((used < 20 + SECONDS - started)) || same "$used commands in $((SECONDS - started)) s" 'under 20, plus one a second'
     release "$name-end"; completes "$name"; ran "$name" "$steps"; ran "new-$name" 1
 done
 

@@ -1,4 +1,5 @@
-//! Keeps a reply whose program has disconnected, if the server finishes and bills it anyway.
+//! Keeps a reply whose program has disconnected, if the server finishes and bills it anyway,
+//! or if a limit needs its true usage.
 
 use std::cell::Cell;
 use std::pin::Pin;

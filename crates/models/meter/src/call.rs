@@ -13,6 +13,9 @@ use prism_types::model::{CallMetering, ModelCall, ModelOperation, ModelPrice, To
 use crate::capture::{Capture, masked_bodies};
 use crate::{CallDecision, Meter};
 
+const MAXIMUM_NOTE: &str =
+    "under a limit, it counts as its maximum, which a lower `max_tokens` reduces";
+
 /// Why a call is settled.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Ending<'a> {
@@ -28,6 +31,8 @@ pub(crate) struct CallProgress {
     record: Option<Box<ModelCall>>,
     request: ModelRequest,
     price: Option<ModelPrice>,
+    /// Whether a limit applies, so that the charge must cover all that the server can bill.
+    is_limited: bool,
     sent_at: Instant,
     /// When the server last reported more output tokens, or else `sent_at`.
     reported_at: Instant,
@@ -53,10 +58,11 @@ pub(crate) struct ActiveCall {
 pub(crate) struct CallWatch(Rc<RefCell<CallProgress>>);
 
 impl CallWatch {
-    /// Whether the usage is still to come, and closing the connection would not lower it.
+    /// Whether the usage is still to come, and closing the connection would not lower the charge.
     pub(crate) fn is_worth_reading(&self) -> bool {
         let call = self.0.borrow();
-        let is_stoppable = call.request.is_stream && !call.reader.has_all_output(&call.request);
+        let is_generating = call.request.is_stream && !call.reader.has_all_output(&call.request);
+        let is_stoppable = is_generating && !call.is_limited;
         let is_open = call.record.is_some() && call.is_delivered.get();
         is_open && call.request.is_meterable && !is_stoppable
     }
@@ -79,6 +85,7 @@ impl ActiveCall {
             record: Some(record),
             request,
             price: decision.price,
+            is_limited: decision.is_limited,
             sent_at: Instant::now(),
             reported_at: Instant::now(),
             is_abandoned: false,
@@ -198,11 +205,18 @@ impl CallProgress {
             .price
             .filter(|_| record.metering != CallMetering::Unmetered);
         record.cost = price.map(|price| price.cost(record.tokens));
+        let is_abandoned = self.is_abandoned || matches!(ending, Ending::Abandoned(_));
+        let is_maximum =
+            self.is_limited && is_abandoned && record.metering == CallMetering::Estimated;
+        if is_maximum {
+            self.charge_maximum(&mut record);
+        }
         record.status = self.status.map(|it| it.as_u16()).or(record.status);
         record.response_model = self.reader.model().map(str::to_owned);
         record.is_stream = self.reader.is_stream();
         record.latency_us = micros_since(self.sent_at);
         let mut notes = Vec::from_iter(self.note(usage, ending, record.operation));
+        notes.extend(is_maximum.then(|| MAXIMUM_NOTE.to_owned()));
         notes.extend(record.message.take());
         if let Some(bodies) = self.bodies.take() {
             match masked_bodies(bodies, meter.keys(), &meter.secrets_dir) {
@@ -216,7 +230,22 @@ impl CallProgress {
         meter.end(record.id.number, Some(record));
     }
 
+    /// Raises an estimate to the call's reservation. No estimate bounds a model's hidden reasoning.
+    fn charge_maximum(&self, record: &mut ModelCall) {
+        let (bounds, price) = (self.request.bounds, self.price.as_ref());
+        let (input, output) = bounds.max_tokens(price);
+        record.tokens.input = record.tokens.input.max(input);
+        record.tokens.output = record.tokens.output.max(output);
+        let cost = price.map(|price| price.cost(record.tokens));
+        record.cost = cost.max(bounds.reservation(price).cost);
+    }
+
     fn usage(&self, ending: Ending<'_>, first_token_us: Option<u64>) -> ReplyUsage {
+        let is_unread = match ending {
+            Ending::Complete => false,
+            Ending::Interrupted(_) => self.is_abandoned && self.is_limited,
+            Ending::Abandoned(_) => true,
+        };
         match self.status {
             None if !self.is_delivered.get() => ReplyUsage::Reported(TokenCounts::default()),
             Some(status) if !status.is_success() => {
@@ -226,7 +255,7 @@ impl CallProgress {
                 ReplyUsage::Unmetered("Prism cannot meter this request")
             }
             _ if self.is_undecodable => ReplyUsage::Unmetered("the reply cannot be decompressed"),
-            _ if matches!(ending, Ending::Abandoned(_)) => {
+            _ if is_unread => {
                 let until_output = first_token_us.map(Duration::from_micros);
                 let times = ServerTimes {
                     until_output: until_output.unwrap_or_else(|| self.sent_at.elapsed()),

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use http_body_util::BodyExt;
 use hyper::{Request, Response};
 use prism_meter::{AbandonedReply, BoxedBody};
-use prism_types::model::CallMetering;
+use prism_types::model::{CallMetering, NanoUsd};
 use tokio::sync::{Notify, oneshot};
 
 use crate::kit::{
@@ -13,6 +13,7 @@ use crate::kit::{
 };
 
 const STREAM: &str = r#"{"model":"m","stream":true,"max_tokens":50}"#;
+const LONG_STREAM: &str = r#"{"model":"m","stream":true,"max_tokens":90000}"#;
 const STOP: &str = "data: {\"choices\":[{\"finish_reason\":\"stop\"}]}\n\n";
 
 /// Disconnects once the server has the request. Returns the server's way to respond.
@@ -84,7 +85,7 @@ fn the_rest_of_a_generated_reply_is_read_for_its_usage() {
 }
 
 #[test]
-fn a_stream_is_not_read_on_and_is_charged_for_unseen_output() {
+fn a_stream_without_a_limit_is_not_read_on_and_is_charged_for_unseen_output() {
     run(async {
         let rig = Rig::unlimited(false).await;
         leave_during_reply(&rig, STREAM, TEXT, &format!("{USAGE}{DONE}")).await;
@@ -93,7 +94,7 @@ fn a_stream_is_not_read_on_and_is_charged_for_unseen_output() {
 }
 
 #[test]
-fn a_stream_without_a_response_is_cancelled() {
+fn a_stream_without_a_limit_or_a_response_is_cancelled() {
     run(async {
         let gemini = post("/v1beta/models/m:streamGenerateContent", "{}");
         for request in [(0, chat(STREAM)), (2, gemini)] {
@@ -113,5 +114,36 @@ fn a_request_that_outlasts_its_run_counts_as_its_maximum_output() {
         rig.meter.close().await;
         drop(abandoned);
         assert_eq!(outcome(&rig), (CallMetering::Estimated, 50));
+    });
+}
+
+#[test]
+fn a_stream_under_a_limit_is_read_on_for_its_reported_usage() {
+    run(async {
+        let rig = Rig::limited().await;
+        let rest = format!("{TEXT}{STOP}{}{DONE}", USAGE.replace(":3", ":70000"));
+        leave_during_reply(&rig, LONG_STREAM, TEXT, &rest).await;
+        assert_eq!(outcome(&rig), (CallMetering::Reported, 70_000));
+    });
+}
+
+#[test]
+fn a_stream_under_a_limit_counts_as_its_reservation_if_its_usage_never_arrives() {
+    run(async {
+        for run_ends in [true, false] {
+            let (rig, abandoned) = (Rig::limited().await, AbandonedReply::default());
+            let respond = leave_before_response(&rig, (0, chat(LONG_STREAM)), &abandoned).await;
+            if run_ends {
+                rig.meter.close().await;
+            } else {
+                // The connection to the server breaks.
+                drop(respond);
+                abandoned.finish().await;
+            }
+            assert_eq!(outcome(&rig), (CallMetering::Estimated, 90_000));
+            let (call, spent) = rig.only_record();
+            assert!(call.tokens.input >= LONG_STREAM.len() as u64);
+            assert_eq!(spent.cost, NanoUsd(call.tokens.input + 2 * 90_000));
+        }
     });
 }

@@ -93,6 +93,16 @@ impl Rig {
         rig
     }
 
+    /// A meter whose hub grants every call under a limit.
+    pub async fn limited() -> Self {
+        let rig = Self::new(false);
+        rig.accept().await.0.answer_all(|request| CallDecision {
+            is_limited: true,
+            ..grant(request)
+        });
+        rig
+    }
+
     pub async fn accept(&self) -> (Hub, MeterSnapshot) {
         let (stream, _) = self.listener.as_ref().unwrap().accept().await.unwrap();
         let mut hub = Hub(BufReader::new(stream));

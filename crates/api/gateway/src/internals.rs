@@ -12,6 +12,7 @@ pub use crate::middleware::login_credential::stored_hash;
 pub use crate::middleware::request_digest::of_json;
 pub use crate::middleware::sandbox_credential::keys::ClusterKey;
 pub use crate::middleware::sandbox_credential::{covers, read_header, write_header};
+pub use crate::routes::access::orphans::agent_up_to;
 pub use crate::routes::access::route_logins::origin::RouteOrigin;
 pub use crate::routes::access::route_logins::secret::RouteSecret;
 pub use crate::routes::access::tokens::check_storable;

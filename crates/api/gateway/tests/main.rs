@@ -7,6 +7,7 @@ mod agents;
 mod audit;
 mod auth;
 mod builds;
+mod cold;
 mod hostile;
 mod jobs;
 mod local_runs;

@@ -96,6 +96,10 @@ group! {
         "Sandboxes by state.");
     AGENTS: Gauge<1> = new("prism_agents", ["state"],
         "Agents by state.");
+    RESIDENT_RECORDS: Gauge<1> = new("prism_resident_records", ["kind"],
+        "Jobs and agents that the servers hold in memory.");
+    COLD_RECORDS: Gauge<1> = new("prism_cold_records", ["kind"],
+        "Finished jobs and idle agents that are only on disk.");
     AGENT_APPROVALS_PENDING: Gauge<0> = new("prism_agent_approvals_pending", [],
         "Approvals that wait for an answer.");
     AGENT_SAVES_BLOCKED: Gauge<0> = new("prism_agent_saves_blocked", [],

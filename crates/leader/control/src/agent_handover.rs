@@ -2,11 +2,15 @@
 
 use std::collections::BTreeSet;
 
+use prism_agents::AgentClass;
 use prism_protocol::{DataCall, NodeRpc};
 use prism_state::State;
 use prism_types::{Name, NodeId, Reason, Rejection};
 
 use crate::Control;
+
+/// The agents that an error names.
+const NAMES_SHOWN: usize = 5;
 
 /// Digests of uploaded content, with their namespaces.
 pub type Digests = BTreeSet<(Name, String)>;
@@ -25,16 +29,25 @@ pub fn program_trees(state: &State) -> Digests {
 /// Names the first few agents that can still run and need one of these trees.
 pub fn program_users(state: &State, trees: &Digests) -> Option<String> {
     trees.first()?;
-    let mut agents = state.agents().agents().filter(|agent| {
+    let needs_tree = |class: &AgentClass| {
         let is_listed =
-            |digest: &str| trees.contains(&(agent.namespace.clone(), digest.to_owned()));
-        agent.can_continue()
+            |digest: &str| trees.contains(&(class.namespace.clone(), digest.to_owned()));
+        class.can_continue
             && state
-                .agent_program(agent)
+                .program_with(&class.program)
                 .is_some_and(|program| program.instance.tree_digests().into_iter().any(is_listed))
-    });
-    let names = Vec::from_iter(agents.by_ref().take(5).map(|agent| agent.name.to_string()));
-    match (names.len(), agents.count()) {
+    };
+    let table = state.agents();
+    let resident = table.resident().filter(|agent| needs_tree(&agent.class()));
+    let mut first = Vec::from_iter(resident.map(|agent| (agent.id, agent.name.clone())));
+    let mut total = first.len();
+    for (class, count) in table.cold_classes().filter(|(class, _)| needs_tree(class)) {
+        first.extend(table.cold_members(&class).take(NAMES_SHOWN));
+        total += count;
+    }
+    first.sort_unstable();
+    let names = Vec::from_iter(first.iter().take(NAMES_SHOWN).map(|it| it.1.to_string()));
+    match (names.len(), total - names.len()) {
         (0, _) => state.agent_type_using(true, |spec| {
             let mut digests = spec.tree_digests().into_iter();
             digests.any(|digest| trees.contains(&(spec.namespace.clone(), digest.to_owned())))

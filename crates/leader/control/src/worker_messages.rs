@@ -2,6 +2,7 @@
 //! the state, so lost messages are harmless and a slow worker is simply disconnected.
 
 use std::collections::BTreeSet;
+use std::ops::ControlFlow;
 
 use bytes::Bytes;
 use prism_protocol::{AssignedTask, JobBundle, ToWorker};
@@ -162,9 +163,18 @@ impl Control {
                     .cloned(),
             )
         };
-        let owners = self
-            .read(|s| ids.into_iter().map(|id| owner(s, id)).collect())
-            .await;
+        let (mut ids, mut owners) = (ids.into_iter(), Vec::new());
+        let scan = self.scan(|state, budget| {
+            for id in ids.by_ref() {
+                owners.push(owner(state, id));
+                budget.count_record();
+                if budget.is_spent() {
+                    return ControlFlow::Continue(());
+                }
+            }
+            ControlFlow::Break(())
+        });
+        scan.await;
         // A deposed leader may not know the newest jobs.
         if self.confirm().await.is_ok() {
             self.send_to_worker(node, ToWorker::LogOwners(owners));

@@ -1,5 +1,7 @@
 //! Serves workers' requests for secrets, images and files.
 
+use std::collections::BTreeSet;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -7,9 +9,10 @@ use futures::stream::{FuturesUnordered, StreamExt};
 use prism_protocol::{
     ContentQuery, DataAnswer, DataCall, DataRequest, NodeCall, NodeError, NodeRpc, ToWorker,
 };
-use prism_types::NodeId;
+use prism_state::{Job, JobFilter, ScanOrder};
+use prism_types::{JobId, NodeId};
 
-use crate::Control;
+use crate::{Control, JobScan};
 
 /// Maximum number of nodes queried for one content request.
 const QUERIED_NODES_MAX: usize = 16;
@@ -136,26 +139,53 @@ impl Control {
         }
     }
 
-    /// Replicates the files of all jobs that may run again to a new or returning server.
+    /// Replicates the files of all jobs that may run again to a new or returning server. Active jobs
+    /// come first, and the others follow in batches, newest first.
     pub(crate) async fn share_trees(&self, node: NodeId) {
-        let holds = |s: &prism_state::State| {
+        let hold = |job: &Job| DataCall::hold(job.spec(), Some(job.id()));
+        let active = |s: &prism_state::State| {
             s.server(node)?;
-            let mut jobs =
-                Vec::from_iter(s.jobs().filter(|job| {
-                    !job.spec().project.trees.is_empty() || job.spec().has_outputs()
-                }));
-            jobs.sort_by_key(|job| job.record().state.is_final());
-            Some(Vec::from_iter(
-                jobs.iter()
-                    .map(|job| DataCall::hold(job.spec(), Some(job.id()))),
-            ))
+            let jobs = s
+                .active_jobs()
+                .filter(|job| !job.spec().project.trees.is_empty() || job.spec().has_outputs());
+            Some(jobs.map(|job| (job.id(), hold(job))).unzip())
         };
-        for call in self.read(holds).await.unwrap_or_default() {
-            let Some(server) = self.node(node) else {
+        let active: Option<(BTreeSet<JobId>, Vec<DataCall>)> = self.read(active).await;
+        let Some((active, mut calls)) = active else {
+            return;
+        };
+        // The filter has no state, because a job may be retried before the scan reaches it.
+        let filter = JobFilter {
+            has_project_files: true,
+            ..JobFilter::default()
+        };
+        let mut scan = JobScan::new(&filter, ScanOrder::Descending, None);
+        let mut has_more = true;
+        loop {
+            for call in std::mem::take(&mut calls) {
+                let Some(server) = self.node(node) else {
+                    return;
+                };
+                // The job's tasks report any missing files.
+                let _ = server.call(call).await;
+            }
+            if !has_more {
                 return;
-            };
-            // The job's tasks report any missing files.
-            let _ = server.call(call).await;
+            }
+            let batch = self.scan(|state, budget| {
+                let flow = scan.page(state, budget, |job, budget| {
+                    if !active.contains(&job.id) {
+                        budget.count_record();
+                        calls.extend(state.job(job.id).map(hold));
+                    }
+                    ControlFlow::Continue(())
+                });
+                match flow.is_continue() && calls.is_empty() {
+                    true => ControlFlow::Continue(()),
+                    false => ControlFlow::Break(flow.is_continue()),
+                }
+            });
+            has_more = batch.await;
         }
     }
 

@@ -1,9 +1,10 @@
 //! Advances the export position. Rows are idempotent and are committed no later than the position that covers them.
 
 use std::collections::BTreeMap;
+use std::ops::Bound::{Excluded, Unbounded};
 
 use prism_control::Control;
-use prism_state::{Subject, decode_event, event_key};
+use prism_state::{JobFilter, Subject, decode_event, event_key};
 use prism_types::{Id, JobId, NodeId, WorkloadId};
 use serde_json::json;
 
@@ -122,9 +123,10 @@ impl Exporter {
         let mut found: BTreeMap<Id, Subject> = self
             .control
             .read(|state| {
+                let (all, ids) = (JobFilter::default(), (Excluded(JobId(after)), Unbounded));
                 let jobs = state
-                    .jobs_after(JobId(after))
-                    .map(|job| job.id())
+                    .matching_jobs(&all, ids)
+                    .map(|job| job.id)
                     .take(SCAN_PAGE);
                 let jobs = jobs.chain(state.removed_jobs_after(JobId(after)).take(SCAN_PAGE));
                 jobs.map(|id| (id.0, Subject::Job(id)))

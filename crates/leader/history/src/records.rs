@@ -153,7 +153,7 @@ impl Exporter {
         snapshot: &RecordSnapshot,
         removed: Option<TimeMs>,
     ) -> Result<()> {
-        if let Some(job) = snapshot.job()
+        if let Some(job) = job_id(subject).and_then(|id| snapshot.state.job(id))
             && job.record().finished.is_some()
         {
             for block in 0..job.record().tasks.div_ceil(BLOCK) {

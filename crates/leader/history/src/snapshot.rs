@@ -1,6 +1,6 @@
 //! Reads one job, node or workload from the store, without locking the leader's state.
 
-use prism_state::{Job, State, Subject, job_results_prefix, record_prefixes};
+use prism_state::{State, Subject, cold_record_prefixes, job_results_prefix, record_prefixes};
 use prism_store::{Item, KeyRange, Revision, Store, StoreError};
 
 use crate::error::{HistoryError, Result};
@@ -36,21 +36,17 @@ impl RecordSnapshot {
         Ok(None)
     }
 
-    pub(crate) fn job(&self) -> Option<&Job> {
-        self.state.jobs().next()
-    }
-
     async fn read(
         store: &dyn Store,
         subject: &Subject,
         revision: Revision,
     ) -> Result<Option<Self>> {
-        let mut items: Vec<Item> = Vec::new();
-        for prefix in record_prefixes(subject) {
-            items.extend(read_prefix(store, prefix, revision).await?);
-            if items.is_empty() {
-                return Ok(None);
-            }
+        let mut items = read_record(store, record_prefixes(subject), revision).await?;
+        if items.is_empty() {
+            items = read_record(store, cold_record_prefixes(subject), revision).await?;
+        }
+        if items.is_empty() {
+            return Ok(None);
         }
         let results = match subject {
             Subject::Job(id) => read_prefix(store, job_results_prefix(*id), revision).await?,
@@ -61,6 +57,22 @@ impl RecordSnapshot {
         let state = prism_spawn::blocking(load).await??;
         Ok(Some(Self { state, results }))
     }
+}
+
+/// Returns nothing if the first prefix, which is the key of the record itself, is absent.
+async fn read_record(
+    store: &dyn Store,
+    prefixes: Vec<String>,
+    revision: Revision,
+) -> Result<Vec<Item>> {
+    let mut items: Vec<Item> = Vec::new();
+    for prefix in prefixes {
+        items.extend(read_prefix(store, prefix, revision).await?);
+        if items.is_empty() {
+            break;
+        }
+    }
+    Ok(items)
 }
 
 async fn read_prefix(store: &dyn Store, prefix: String, revision: Revision) -> Result<Vec<Item>> {

@@ -33,6 +33,7 @@ pub use crate::service::followers::LogFollowers;
 pub use crate::service::fork_snapshots::{ORDER_WAIT, remove_unused};
 pub use crate::service::output::{FastPollGuard, FastPollers};
 pub use crate::session::now;
+pub use crate::session::retained_logs::{RECHECKS_MAX, next_queries};
 pub use crate::staging::build_caches::{BuildCaches, CacheClaim};
 pub use crate::staging::bytecode::layer::{SourceFile, build_copies, list_sources};
 pub use crate::staging::data_requester::DataRequester;

@@ -37,7 +37,7 @@ mod greeting;
 mod leaving;
 mod model_calls;
 mod reports;
-mod retained_logs;
+pub(crate) mod retained_logs;
 mod services;
 mod staged;
 mod task_span;

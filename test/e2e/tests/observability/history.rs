@@ -122,6 +122,40 @@ fn a_new_leader_continues_the_export() {
 }
 
 #[test]
+fn jobs_that_left_memory_before_their_export_are_written() {
+    with_postgres(
+        "jobs_that_left_memory_before_their_export_are_written",
+        |postgres| {
+            let flags = [
+                cluster::LOOPBACK,
+                IGNORE_PRESSURE,
+                "--cool-after=0s",
+                &postgres.flag(),
+            ];
+            let server = cluster::bootstrap_server("s1", &flags);
+            postgres.wait_for("SELECT name FROM prism.nodes", "s1");
+            postgres.kill();
+            let ids = ["kept", "removed"].map(|name| run_job(&server, name, "true"));
+            until("both jobs to cool", || {
+                let metrics = server.api().get("/metrics").text();
+                metrics
+                    .contains("prism_cold_records{kind=\"job\"} 2")
+                    .then_some(())
+            });
+            server.ctl(&["job", "rm", "removed"]).expect(0);
+            postgres.start();
+            assert_archived(postgres, &ids);
+            assert_eq!(
+                postgres.query(
+                    "SELECT name FROM prism.jobs WHERE removed_at IS NULL AND owner IS NOT NULL"
+                ),
+                "kept"
+            );
+        },
+    );
+}
+
+#[test]
 fn data_lost_during_an_outage_is_listed_as_gaps() {
     with_postgres("data_lost_during_an_outage_is_listed_as_gaps", |postgres| {
         let server = start_server(postgres);

@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::str::FromStr;
+use std::sync::Arc;
 
 use prism_api::{LIMIT_DEFAULT, LIMIT_MAX, Op, Page, RouteScope};
-use prism_state::{State, Visibility};
+use prism_state::{JobFilter, OwnerRecord, ScanOrder, State, Visibility};
 use prism_types::{Id, Labels, Name, TimeMs, nearest};
 
 use crate::app::App;
@@ -32,6 +33,14 @@ pub(crate) fn tag(request: &ApiRequest, default_tag: &str, other_order: &str) ->
     match request.query.text("order") == Some(other_order) {
         true => format!("{default_tag}r"),
         false => default_tag.to_owned(),
+    }
+}
+
+/// Returns the direction of a list that is newest first by default.
+pub(crate) fn order(request: &ApiRequest) -> ScanOrder {
+    match request.query.text("order") {
+        Some("asc") => ScanOrder::Ascending,
+        _ => ScanOrder::Descending,
     }
 }
 
@@ -154,14 +163,8 @@ pub(crate) async fn reject_unmatchable(app: &App, request: &ApiRequest) -> ApiRe
         else {
             return Ok(());
         };
-        let jobs = s.jobs().map(|job| (job.id().0, &job.spec().namespace));
-        let work = jobs.chain(s.sandboxes().map(|it| (it.id.0, &it.spec.namespace)));
-        let work = work.chain(s.workloads().map(|it| (it.id.0, &it.namespace)));
-        let work = work.chain(s.agents().agents().map(|it| (it.id.0, &it.namespace)));
-        let owners: BTreeSet<&str> = work
-            .filter(|(_, namespace)| visibility.can_access(namespace))
-            .filter_map(|(id, _)| Some(&*s.owner(id)?.name))
-            .collect();
+        let owners = owner_names(s, &visibility);
+        let owners = owners.iter().map(|name| &**name);
         match nearest(text, owners).filter(|near| *near != text) {
             None => Ok(()),
             near => Err(ApiError::invalid(format!("no token is called {text:?}"))
@@ -170,6 +173,23 @@ pub(crate) async fn reject_unmatchable(app: &App, request: &ApiRequest) -> ApiRe
         }
     };
     app.control.read(check).await
+}
+
+/// The names of the tokens that own the visible work.
+fn owner_names(state: &State, visibility: &Visibility) -> BTreeSet<Arc<str>> {
+    let sandboxes = state.sandboxes().map(|it| (it.id.0, &it.spec.namespace));
+    let resident = sandboxes
+        .chain(state.workloads().map(|it| (it.id.0, &it.namespace)))
+        .chain(state.agents().resident().map(|it| (it.id.0, &it.namespace)))
+        .filter(|(_, namespace)| visibility.can_access(namespace))
+        .filter_map(|(id, _)| Some(Arc::clone(&state.owner(id)?.name)));
+    let agents = state.cold_owned_agents();
+    let others = agents
+        .map(|(group, _)| (group.namespace, group.owner))
+        .chain(state.job_owners())
+        .filter(|(namespace, _)| visibility.can_access(namespace))
+        .map(|(_, owner)| owner.name);
+    resident.chain(others).collect()
 }
 
 /// Rejects a label filter that looks like a selector. `app=web,canary` could be a single value, so
@@ -182,12 +202,20 @@ fn reject_selector(state: &State, visibility: &Visibility, text: &str) -> ApiRes
         return Ok(());
     };
     let exists = |value: &str| {
-        let jobs = state
-            .jobs()
-            .map(|job| (&job.spec().namespace, &job.spec().labels));
+        let jobs = JobFilter {
+            visibility: Visibility {
+                within: None,
+                ..visibility.clone()
+            },
+            labels: vec![(key.to_owned(), vec![value.to_owned()])],
+            ..JobFilter::default()
+        };
+        if state.matching_jobs(&jobs, ..).next().is_some() {
+            return true;
+        }
         let workloads = crate::handler::workload_lookup::with_specs(state)
             .map(|(_, spec)| (&spec.namespace, &spec.labels));
-        let mut work = jobs.chain(workloads).chain(
+        let mut work = workloads.chain(
             state
                 .sandboxes()
                 .map(|it| (&it.spec.namespace, &it.spec.labels)),
@@ -239,6 +267,10 @@ impl Period {
             }
             [from, to] => Ok(Self(Some(from.unwrap_or(0)..to.unwrap_or(u64::MAX)))),
         }
+    }
+
+    pub(crate) fn range(&self) -> Option<Range<u64>> {
+        self.0.clone()
     }
 
     /// Whether the time is in the range, or there is no range.
@@ -299,9 +331,14 @@ impl Filter {
 
     /// Whether the owner of the object `id` matches the owner filter.
     pub fn matches_owner(&self, state: &State, id: Id) -> bool {
+        self.owner.is_none() || self.accepts_owner(state, state.owner(id))
+    }
+
+    /// Whether an owner matches the owner filter.
+    pub(crate) fn accepts_owner(&self, state: &State, owner: Option<&OwnerRecord>) -> bool {
         let wanted = self.owner.as_deref();
         wanted.is_none_or(|text| {
-            state.owner(id).is_some_and(|owner| {
+            owner.is_some_and(|owner| {
                 let user = owner.user.and_then(|user| state.user(user));
                 owner.matches(text)
                     || user.is_some_and(|it| it.name == text || text.parse() == Ok(it.id))
@@ -336,10 +373,41 @@ impl Filter {
 
     /// Whether a namespaced object matches the filters and is visible to the caller.
     pub fn matches(&self, labels: &Labels, namespace: &Name) -> bool {
+        self.matches_labels(labels) && self.matches_namespace(namespace)
+    }
+
+    /// Whether a namespace matches the filter and is visible to the caller.
+    pub(crate) fn matches_namespace(&self, namespace: &Name) -> bool {
         let named = self.namespace.as_ref();
-        self.matches_labels(labels)
-            && self.visibility.can_access(namespace)
-            && named.is_none_or(|n| n == namespace.as_str())
+        self.visibility.can_access(namespace) && named.is_none_or(|n| n == namespace.as_str())
+    }
+
+    /// Whether [`Self::for_jobs`] selects exactly the jobs that [`Self::matches_labels`] accepts.
+    /// A value with a comma has two meanings, so the caller must then check each job.
+    pub(crate) fn has_exact_labels(&self) -> bool {
+        self.labels.iter().all(|(_, value)| !value.contains(','))
+    }
+
+    /// These filters in the form that the indexes of jobs serve.
+    pub(crate) fn for_jobs(&self) -> JobFilter {
+        let mut visibility = self.visibility.clone();
+        if self.namespace.is_some() && visibility.within.is_none() {
+            // No namespace has this name.
+            visibility.allowed = Some(BTreeSet::new());
+        }
+        let accepted = |(key, value): &(String, String)| {
+            let first = value.split(',').next().unwrap_or_default();
+            let mut values = BTreeSet::from([value.clone(), first.to_owned()]);
+            values.extend(matches!(first, "True" | "False").then(|| first.to_lowercase()));
+            (key.trim().to_owned(), Vec::from_iter(values))
+        };
+        JobFilter {
+            visibility,
+            labels: self.labels.iter().map(accepted).collect(),
+            owner: self.owner.clone(),
+            created: self.created.range(),
+            ..JobFilter::default()
+        }
     }
 }
 

@@ -6,6 +6,7 @@ mod direct_events;
 mod gossip_keys;
 mod images;
 mod job_progress;
+mod orphans;
 mod request_digest;
 mod route_logins;
 mod routes;

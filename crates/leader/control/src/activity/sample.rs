@@ -86,14 +86,8 @@ impl TaskActivity {
 
 /// Counts the running and waiting tasks of each namespace that has active jobs.
 pub(super) fn unfinished_tasks(state: &State) -> BTreeMap<&Name, TaskActivity> {
-    let active: u32 = state.namespaces().map(|(_, usage)| usage.jobs).sum();
-    let jobs = state
-        .jobs()
-        .rev()
-        .filter(|job| !job.record().state.is_final());
     let mut by_namespace: BTreeMap<&Name, TaskActivity> = BTreeMap::new();
-    // Stops at the oldest active job, so an idle cluster visits none of its retained jobs.
-    for job in jobs.take(active as usize) {
+    for job in state.active_jobs() {
         let counts = job.counts();
         let running = counts.of(TaskState::Running);
         let tasks = by_namespace.entry(&job.spec().namespace).or_default();

@@ -21,6 +21,9 @@ const SCAN_INTERVAL: Duration = Duration::from_secs(60);
 const FULL_QUERY_INTERVAL: Duration = Duration::from_secs(6 * 3_600);
 /// Maximum number of IDs in one query.
 const QUERY_IDS_MAX: usize = 4_096;
+/// Maximum number of known IDs that are queried again after one scan. The leader reads a record from
+/// disk for each, so a full query of many logs is spread over several scans.
+pub const RECHECKS_MAX: usize = 2 * QUERY_IDS_MAX;
 /// The records of model calls may take the limit for logs divided by this, in addition to the logs.
 const MODEL_CALLS_DIVISOR: u64 = 4;
 
@@ -31,8 +34,10 @@ pub(super) struct RetainedLogs {
     /// Separate from `scan`, so that a slow upload does not delay trimming.
     snapshot_upload: Option<BlockingTask<()>>,
     next_scan: Instant,
-    /// When all logs were last queried in this session.
+    /// When the last query of all logs began in this session.
     last_full_query: Option<Instant>,
+    /// Where that query continues, unless it has finished.
+    recheck_from: Option<Id>,
     /// Nothing is trimmed before the first query, because the namespaces are unknown.
     has_queried: bool,
     /// Outstanding queries per ID. A message about any other ID means that the leader has removed it.
@@ -48,6 +53,7 @@ impl RetainedLogs {
             snapshot_upload: None,
             next_scan: Instant::now() + SCAN_INTERVAL,
             last_full_query: None,
+            recheck_from: None,
             has_queried: false,
             pending_queries: BTreeMap::new(),
         }
@@ -122,6 +128,22 @@ fn measure_and_trim(
     }
 }
 
+/// The IDs whose owners are unknown, and the next part of a full query.
+pub fn next_queries(
+    on_disk: &BTreeSet<Id>,
+    owners: &BTreeMap<Id, Name>,
+    recheck_from: &mut Option<Id>,
+) -> Vec<Id> {
+    let ids = on_disk.iter().copied();
+    let mut queried = Vec::from_iter(ids.filter(|id| !owners.contains_key(id)));
+    if let Some(from) = *recheck_from {
+        let mut known = on_disk.range(from..).filter(|id| owners.contains_key(id));
+        queried.extend(known.by_ref().take(RECHECKS_MAX));
+        *recheck_from = known.next().copied();
+    }
+    queried
+}
+
 impl Worker {
     /// Collects the result of the last scan, or starts the next one when it is due.
     pub(super) fn maintain_logs(&mut self) {
@@ -182,14 +204,13 @@ impl Worker {
         let is_full_query = logs
             .last_full_query
             .is_none_or(|at| at.elapsed() >= FULL_QUERY_INTERVAL);
-        if is_full_query {
+        if is_full_query && logs.recheck_from.is_none() {
             logs.last_full_query = Some(Instant::now());
+            logs.recheck_from = Some(Id::default());
         }
         logs.has_queried = true;
-        let queried = on_disk
-            .into_iter()
-            .filter(|id| is_full_query || !logs.owners.contains_key(id));
-        for ids in queried.collect::<Vec<Id>>().chunks(QUERY_IDS_MAX) {
+        let queried = next_queries(&on_disk, &logs.owners, &mut logs.recheck_from);
+        for ids in queried.chunks(QUERY_IDS_MAX) {
             for id in ids {
                 *logs.pending_queries.entry(*id).or_default() += 1;
             }

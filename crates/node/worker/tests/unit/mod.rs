@@ -26,6 +26,7 @@ mod outcome_digests;
 mod outcome_model_usage;
 mod queue;
 mod redact;
+mod retained_logs;
 mod retention;
 mod service_followers;
 mod service_fork_snapshots;

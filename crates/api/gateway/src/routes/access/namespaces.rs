@@ -106,8 +106,9 @@ pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Respo
 
 /// Returns warnings about how a new quota affects existing work.
 fn warnings(state: &State, name: &Name, quota: &Quota) -> Vec<String> {
-    let jobs = state.jobs().filter(|job| job.spec().namespace == *name);
-    let waiting = jobs.filter(|job| !job.record().state.is_final());
+    let waiting = state
+        .active_jobs()
+        .filter(|job| job.spec().namespace == *name);
     let blocked_jobs = waiting.filter_map(|job| {
         let next = (job.slots_total() == 0).then(|| job.task_resources());
         let aggregate = job.spec().aggregate_reserves();

@@ -48,7 +48,7 @@ pub(crate) fn list(app: &App, state: &State, request: &ApiRequest) -> Vec<Overvi
         .filter(|entry| visibility.searches(entry.namespace))
     {
         parked.extend(entry.parked.iter().rev().take(SHOWN).copied());
-        halted.extend(entry.halted.iter().rev().take(SHOWN).copied());
+        halted.extend(agents.newest_halted(entry.namespace, SHOWN));
         approvals.extend(entry.approvals.iter().rev().take(SHOWN).cloned());
     }
     parked.sort_unstable();

@@ -34,7 +34,7 @@ impl App {
 }
 
 static HANDLERS: &[Handler] = handlers! { |app, request|
-    AgentList => agents::read::list(app, &request),
+    AgentList => agents::agent_list::list(app, &request),
     AgentGet => agents::read::get(app, &request),
     AgentSteps => agents::read::steps(app, &request),
     AgentTurns => agents::turns::list(app, &request),

@@ -1,5 +1,6 @@
 //! Handlers for agents, approvals, topics and shared keys. A name refers to the request's namespace.
 
+pub(crate) mod agent_list;
 pub(crate) mod apply;
 pub(crate) mod approvals;
 pub(crate) mod attention;
@@ -15,6 +16,7 @@ pub(crate) mod output;
 pub(crate) mod program;
 pub(crate) mod read;
 mod recipient;
+pub(crate) mod scan;
 pub(crate) mod step_stream;
 pub(crate) mod tokens;
 pub(crate) mod turns;

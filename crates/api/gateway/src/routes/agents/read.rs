@@ -1,17 +1,17 @@
-//! Lists and shows agents and their steps.
+//! Shows agents and their steps.
 
 use std::sync::Arc;
 
 use axum::body::Body;
 use axum::http::Response;
 use prism_agent_service::views;
-use prism_agents::{AgentRecord, AgentState, StepKind, StepRecord};
+use prism_agents::{AgentState, StepKind, StepRecord};
 use prism_api::Page;
 use prism_api::agent::AgentView;
 use prism_state::State;
 use prism_types::{AgentId, Reason, Rejection};
 
-use super::{attention, find, missing, resolve};
+use super::{attention, find, missing};
 use crate::app::App;
 use crate::handler::api_error::ApiResult;
 use crate::handler::api_request::ApiRequest;
@@ -19,88 +19,6 @@ use crate::handler::{list, response, watch};
 
 /// Approvals in an agent's view. `GET /approvals` lists all.
 const APPROVALS_SHOWN: usize = 100;
-
-pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
-    let (filter, limit) = (list::Filter::from_request(request)?, list::limit(request)?);
-    let (tag, oldest_first) = (
-        list::tag(request, "agent", "asc"),
-        request.query.text("order") == Some("asc"),
-    );
-    let after: Option<AgentId> = list::cursor(request, &tag)?;
-    let parent = match request.query.text("parent") {
-        Some(text) => Some(resolve(app, request, text).await?.id),
-        None => None,
-    };
-    let search = request
-        .query
-        .text("search")
-        .unwrap_or_default()
-        .trim()
-        .to_lowercase();
-    let searched_id: Option<AgentId> = search.parse().ok();
-    let select = |s: &State| {
-        let mut all: Box<dyn DoubleEndedIterator<Item = &Arc<AgentRecord>> + '_> = match parent {
-            Some(parent) => Box::new(Vec::from_iter(s.agents().children(parent)).into_iter()),
-            None => Box::new(s.agents().agents()),
-        };
-        if !oldest_first {
-            all = Box::new(all.rev());
-        }
-        let listed = all.filter(|agent| {
-            after.is_none_or(|after| {
-                if oldest_first {
-                    agent.id > after
-                } else {
-                    agent.id < after
-                }
-            }) && request.query.matches_state(agent.state().as_str())
-                && (contains(agent, &search) || searched_id == Some(agent.id))
-                && matches_selectors(s, request, agent)
-                && filter.matches_owner(s, agent.id.0)
-                && s.agent_program(agent).is_some_and(|program| {
-                    filter.matches(&program.instance.labels, &agent.namespace)
-                })
-        });
-        Vec::from_iter(
-            listed
-                .take(limit + 1)
-                .map(|agent| attention::view(app, s, agent)),
-        )
-    };
-    let items = app.control.read(select).await;
-    response::json(&list::page(items, limit, &tag, |agent| {
-        agent.id.to_string()
-    }))
-}
-
-/// Keys can have capital letters. `search` has none.
-fn contains(agent: &AgentRecord, search: &str) -> bool {
-    search.is_empty() || agent.name.as_str().to_lowercase().contains(search)
-}
-
-/// Applies the filters `type`, `version` and `reason`.
-fn matches_selectors(state: &State, request: &ApiRequest, agent: &AgentRecord) -> bool {
-    let (query, version) = (
-        &request.query,
-        agent.membership.as_ref().map(|it| it.version),
-    );
-    let has_type = |name: &str| {
-        state
-            .agents()
-            .type_of(agent)
-            .is_some_and(|of| of.name.as_str() == name)
-    };
-    let has_reason = |name: &str| {
-        agent
-            .cause()
-            .is_some_and(|cause| cause.reason.as_str() == name)
-    };
-    query.text("type").is_none_or(has_type)
-        && query
-            .number("version")
-            .is_none_or(|number| version.map(u64::from) == Some(number))
-        && query.text("reason").is_none_or(has_reason)
-}
 
 pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let id = find(app, request).await?.id;

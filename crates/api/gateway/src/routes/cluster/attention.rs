@@ -87,7 +87,7 @@ fn lasting_refusal(state: &State, schedule: &ScheduleRecord, now: TimeMs) -> Opt
         return None;
     }
     let id = schedule.id.to_string();
-    let owned = state.automation().find(|it| it.id == id)?;
+    let owned = state.automation_of_others().find(|it| it.id == id)?;
     last.message
         .clone()
         .filter(|_| owned.is_orphaned(state, now))

@@ -10,7 +10,7 @@ use axum::http::Response;
 use prism_api::{ExplainView, RECENT_TROUBLE};
 use prism_diagnostics::error_summary::summarize_failure;
 use prism_scheduler::Explanation;
-use prism_state::{AllowanceCheck, Job, RemovedRecord, State, Visibility};
+use prism_state::{AllowanceCheck, Job, JobFilter, RemovedRecord, State, Visibility};
 use prism_types::{
     ExitStatus, JobId, JobState, MessageMarker, Millis, NodeId, NodeState, Reason, Rejection,
     TaskState, WorkloadId, exit_text,
@@ -356,8 +356,11 @@ async fn recent_problems(app: &App, id: NodeId) -> ApiResult<Vec<String>> {
     let outcomes = app
         .control
         .read(|s| {
-            let is_recent = |job: &&Job| job.record().finished.is_none_or(|at| at.0 >= since);
-            let jobs = || s.jobs().rev().take(JOBS_SCANNED).filter(is_recent);
+            let all = JobFilter::default();
+            let newest = s.matching_jobs(&all, ..).rev().take(JOBS_SCANNED);
+            let recent = newest.filter(|job| job.finished.is_none_or(|at| at.0 >= since));
+            let recent = Vec::from_iter(recent.filter_map(|job| s.job(job.id)));
+            let jobs = || recent.iter().copied();
             let mut outcomes = history::outcomes_by_node(s, jobs().map(Job::id))
                 .remove(&id)
                 .unwrap_or_default();

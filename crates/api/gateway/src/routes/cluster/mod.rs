@@ -8,6 +8,7 @@ pub(crate) mod handlers;
 pub(crate) mod impact_preview;
 pub(crate) mod metrics;
 pub(crate) mod overview;
+mod overview_jobs;
 pub(crate) mod warnings;
 
 use std::sync::Arc;
@@ -89,8 +90,15 @@ pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Respo
         .control
         .read(|s| {
             let (capacity, allocated) = totals(s);
-            let jobs = || s.jobs().filter(|j| request.can_see(&j.spec().namespace));
-            let active = || jobs().filter(|j| !j.record().state.is_final());
+            let active = || {
+                s.active_jobs()
+                    .filter(|j| request.can_see(&j.spec().namespace))
+            };
+            let visible = prism_state::Visibility {
+                within: None,
+                ..request.visibility()
+            };
+            let (jobs_total, _) = overview_jobs::count(s, visible, None);
             let sandboxes = s.sandboxes().filter(|b| !b.state.is_final());
             let sandboxes = sandboxes.filter(|b| request.can_see(&b.spec.namespace));
             let tasks = active()
@@ -106,7 +114,7 @@ pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Respo
                 nodes: count(s),
                 missing: missing(&app.control, s),
                 jobs_active: u32::try_from(active().count()).unwrap_or(u32::MAX),
-                jobs_total: u32::try_from(jobs().count()).unwrap_or(u32::MAX),
+                jobs_total: u32::try_from(jobs_total).unwrap_or(u32::MAX),
                 tasks,
                 agents: Some(agents::attention::count(app, s, |name| {
                     request.can_see(name)

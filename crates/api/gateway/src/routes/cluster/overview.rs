@@ -3,23 +3,22 @@
 use axum::body::Body;
 use axum::http::Response;
 use prism_api::{
-    ClusterUse, OVERVIEW_WINDOWS, Op, Overview, OverviewJob, OverviewJobs, OverviewPoint,
-    Percentiles, ResourceUse, Throughput, WorkCount, WorkType, WorkloadCounts, WorkloadState,
+    ClusterUse, OVERVIEW_WINDOWS, Overview, OverviewPoint, Percentiles, ResourceUse, Throughput,
+    WorkCount, WorkType, WorkloadCounts, WorkloadState,
 };
 use prism_control::{
     ActivityInterval, DurationHistogram, ResourceLevel, ResourceSamples, TaskActivity,
 };
-use prism_state::{Job, State, Visibility};
-use prism_types::{Name, TaskState, parse_duration};
+use prism_state::{State, Visibility};
+use prism_types::{Name, TimeMs, parse_duration};
 
+use super::overview_jobs;
 use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
 use crate::handler::response;
 use crate::routes::agents::attention;
-use crate::routes::{cluster, jobs, workloads};
-
-const NEWEST_JOBS: usize = 5;
+use crate::routes::{cluster, workloads};
 
 pub(crate) async fn get(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
     if request.query.text("namespace").is_some() {
@@ -35,18 +34,9 @@ pub(crate) async fn get(app: &App, request: &ApiRequest) -> ApiResult<Response<B
     for interval in &intervals {
         total.merge(&interval.tasks);
     }
-    let is_failing = |job: &&Job| {
-        job.counts().of(TaskState::Failed) > 0
-            && job
-                .record()
-                .finished
-                .is_none_or(|at| now.since(at) <= window)
-    };
+    let since = TimeMs(now.0.saturating_sub(window.0));
+    let failing = overview_jobs::failing(app, request, since).await;
     let read = |state: &State| {
-        let active = state
-            .jobs()
-            .rev()
-            .filter(|job| !job.record().state.is_final());
         let sandboxes = state.sandboxes().filter(|sandbox| {
             !sandbox.state.is_final() && visibility.searches(&sandbox.spec.namespace)
         });
@@ -56,8 +46,8 @@ pub(crate) async fn get(app: &App, request: &ApiRequest) -> ApiResult<Response<B
             window_ms: window.0,
             nodes: cluster::count(state),
             resources: mean_use(&app.control.sample_resources(state)),
-            active: summarize_jobs(active, request),
-            failing: summarize_jobs(state.jobs().rev().filter(is_failing), request),
+            active: overview_jobs::active(state, request),
+            failing,
             workloads: count_workloads(state, &visibility),
             sandboxes: sandboxes.count() as u64,
             work: Some(
@@ -79,46 +69,14 @@ pub(crate) async fn get(app: &App, request: &ApiRequest) -> ApiResult<Response<B
     response::json(&overview)
 }
 
-fn summarize_jobs<'a>(
-    newest_first: impl Iterator<Item = &'a Job>,
-    request: &ApiRequest,
-) -> OverviewJobs {
-    let visibility = request.visibility();
-    let (reads_jobs, reads_sweeps) = (request.may_call(Op::JobGet), request.may_call(Op::SweepGet));
-    let mut summary = OverviewJobs {
-        total: 0,
-        tasks: jobs::no_tasks(),
-        newest: Vec::new(),
-    };
-    for job in newest_first.filter(|job| visibility.searches(&job.spec().namespace)) {
-        let (counts, sweep) = (jobs::counts(job.counts()), job.sweep().is_some());
-        summary.total += 1;
-        summary.tasks = jobs::add(&summary.tasks, &counts);
-        let is_readable = if sweep { reads_sweeps } else { reads_jobs };
-        if is_readable && summary.newest.len() < NEWEST_JOBS {
-            summary.newest.push(OverviewJob {
-                id: job.id(),
-                name: job.spec().name.clone(),
-                namespace: job.spec().namespace.clone(),
-                sweep,
-                status: job.record().state,
-                counts,
-            });
-        }
-    }
-    summary
-}
-
 fn count_work(state: &State, kind: WorkType, visibility: &Visibility) -> WorkCount {
     let is_visible = |namespace: &Name| visibility.searches(namespace);
     let (total, active) = match kind {
-        WorkType::Job | WorkType::Sweep => count_active(
-            state
-                .jobs()
-                .filter(|it| it.sweep().is_some() == (kind == WorkType::Sweep))
-                .filter(|it| is_visible(&it.spec().namespace))
-                .map(|it| !it.record().state.is_final()),
-        ),
+        WorkType::Job | WorkType::Sweep => {
+            let is_sweep = Some(kind == WorkType::Sweep);
+            let (total, active) = overview_jobs::count(state, visibility.clone(), is_sweep);
+            (total as usize, Some(active))
+        }
         WorkType::Sandbox => count_active(
             state
                 .sandboxes()

@@ -1,8 +1,8 @@
 //! Resolves a name in the `subject` filter. Resources of different types can share a name, and job
 //! and sandbox names can be reused.
 
-use prism_state::{EventRecord, State, Subject, Visibility, decode_event, event_key};
-use prism_types::{Id, Reason, Rejection, nearest};
+use prism_state::{EventRecord, JobFilter, State, Subject, Visibility, decode_event, event_key};
+use prism_types::{Id, Name, Reason, Rejection, nearest};
 
 use super::{EventSelector, RANGE_ITEMS, within};
 use crate::app::App;
@@ -236,14 +236,17 @@ impl Lookup<'_> {
     }
 
     fn unknown(&self, name: &str) -> ApiError {
-        let jobs = self
-            .state
-            .jobs()
-            .rev()
-            .take(1_000)
-            .filter(|job| self.visibility.can_access(&job.spec().namespace));
+        let visible = JobFilter {
+            visibility: Visibility {
+                within: None,
+                ..self.visibility.clone()
+            },
+            ..JobFilter::default()
+        };
+        let newest = self.state.matching_jobs(&visible, ..).rev().take(1_000);
+        let jobs = Vec::from_iter(newest.map(|job| job.name));
         let nodes = self.state.nodes().map(|node| node.record().name.as_str());
-        let suggestion = nearest(name, jobs.map(|job| job.spec().name.as_str()).chain(nodes));
+        let suggestion = nearest(name, jobs.iter().map(Name::as_str).chain(nodes));
         let suggestion = suggestion.map_or(String::new(), |suggestion| {
             format!("; did you mean {suggestion:?}?")
         });

@@ -163,11 +163,8 @@ pub(crate) async fn remove(app: &App, request: &ApiRequest) -> ApiResult<Respons
             .trim_end_matches(":latest")
             .to_owned()
     };
-    let uses = |job: &prism_state::Job| {
-        !job.record().state.is_final()
-            && matches!(&job.spec().image, prism_spec::ImageRef::Named(image) if short_name(image) == short_name(name))
-    };
-    if app.control.read(|s| s.jobs().any(uses)).await {
+    let uses = |job: &prism_state::Job| matches!(&job.spec().image, prism_spec::ImageRef::Named(image) if short_name(image) == short_name(name));
+    if app.control.read(|s| s.active_jobs().any(uses)).await {
         return Err(ApiError::new(
             Reason::Conflict,
             format!("an active job uses {name}"),

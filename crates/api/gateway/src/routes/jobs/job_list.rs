@@ -1,22 +1,21 @@
 //! Filters, sorts, counts and pages the lists of jobs and sweeps.
 
-use std::cmp::Ordering;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow;
 use std::str::FromStr;
 
 use prism_api::CountedPage;
-use prism_state::{Job, State};
-use prism_types::{JobId, JobState, TaskState};
+use prism_control::JobScan;
+use prism_state::{Job, JobFilter, JobPosition, JobSort, JobSummary, ScanOrder, State};
+use prism_types::{JobId, JobState};
 
+use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
-use crate::handler::list::{Filter, Period, cursor, limit, page, tag};
-
-/// A job's position in a sorted list. A sort uses either the number or the text.
-type SortKey<'a> = (u64, &'a str, JobId);
+use crate::handler::list::{Filter, Period, cursor, limit, order, page, tag};
 
 /// The last position of the previous page: `ID` in creation order, otherwise `NUMBER.TEXT.ID`.
-struct JobCursor(u64, String, JobId);
+struct JobCursor(JobPosition);
 
 impl FromStr for JobCursor {
     type Err = ();
@@ -24,36 +23,38 @@ impl FromStr for JobCursor {
     fn from_str(cursor: &str) -> Result<Self, ()> {
         let (value, id) = cursor.rsplit_once('.').unwrap_or(("0.", cursor));
         let (number, text) = value.split_once('.').ok_or(())?;
-        Ok(Self(
+        Ok(Self((
             number.parse::<u64>().map_err(drop)?,
             text.to_owned(),
             id.parse::<JobId>().map_err(drop)?,
-        ))
+        )))
     }
 }
 
 /// The parameters of a list request.
-pub(crate) struct JobQuery<'a> {
-    sweeps_only: bool,
+pub(crate) struct JobQuery {
     filter: Filter,
-    finished: Period,
-    states: Vec<JobState>,
-    name: Option<&'a str>,
-    group: Option<&'a str>,
-    search: Option<String>,
-    searched_id: Option<JobId>,
-    failures: Option<bool>,
-    /// `None` is creation order, which needs no scan of all jobs.
-    sort: Option<&'a str>,
-    ascending: bool,
+    /// The same filters for the state's indexes. See [`Filter::has_exact_labels`].
+    indexed: JobFilter,
+    /// `None` is creation order.
+    sort: Option<JobSort>,
+    order: ScanOrder,
     cursor_tag: String,
-    after: Option<JobCursor>,
+    after: Option<JobPosition>,
     limit: usize,
     with_counts: bool,
 }
 
-impl<'a> JobQuery<'a> {
-    pub(crate) fn of(request: &'a ApiRequest) -> ApiResult<Self> {
+/// The jobs of a page, and one more if there is a next page.
+#[derive(Default)]
+struct FoundJobs {
+    positions: BTreeSet<JobPosition>,
+    /// The jobs in each state that match every filter except `state`.
+    counts: BTreeMap<JobState, u64>,
+}
+
+impl JobQuery {
+    pub(crate) fn of(request: &ApiRequest) -> ApiResult<Self> {
         let query = &request.query;
         let sort = query.text("sort").filter(|sort| *sort != "created");
         let cursor_tag = tag(request, &format!("j{}", sort.unwrap_or_default()), "asc");
@@ -69,19 +70,29 @@ impl<'a> JobQuery<'a> {
             let message = "jobs in that state have not finished, so nothing can match";
             return Err(ApiError::invalid(message).detail("field", "state"));
         }
-        Ok(Self {
-            sweeps_only: request.route.op == prism_api::Op::SweepList,
-            filter: Filter::from_request(request)?,
-            finished,
-            states,
-            name: query.text("name"),
-            group: query.text("group"),
-            searched_id: search.as_ref().and_then(|text| text.parse().ok()),
+        let filter = Filter::from_request(request)?;
+        let indexed = JobFilter {
+            states: query.text("state").map(|_| states),
+            is_sweep: (request.route.op == prism_api::Op::SweepList).then_some(true),
+            has_failures: query.optional_flag("failures"),
+            name: query.text("name").map(str::to_owned),
+            group: query.text("group").map(str::to_owned),
             search,
-            failures: query.optional_flag("failures"),
-            sort,
-            ascending: query.text("order") == Some("asc"),
-            after: cursor(request, &cursor_tag)?,
+            finished: finished.range(),
+            ..filter.for_jobs()
+        };
+        Ok(Self {
+            filter,
+            indexed,
+            sort: match sort {
+                Some("name") => Some(JobSort::Name),
+                Some("finished") => Some(JobSort::Finished),
+                Some("tasks") => Some(JobSort::Tasks),
+                Some("failed") => Some(JobSort::Failed),
+                _ => None,
+            },
+            order: order(request),
+            after: cursor::<JobCursor>(request, &cursor_tag)?.map(|it| it.0),
             cursor_tag,
             limit: limit(request)?,
             with_counts: query.flag("counts"),
@@ -89,91 +100,122 @@ impl<'a> JobQuery<'a> {
     }
 
     /// The requested page, with each job converted by `view`.
-    pub(crate) fn page<T>(&self, state: &State, view: impl Fn(&Job) -> T) -> CountedPage<T> {
-        let position = |job: &&Job| match (self.sort, self.key(job)) {
-            (None, (_, _, id)) => id.to_string(),
-            (Some(_), (number, text, id)) => format!("{number}.{text}.{id}"),
+    pub(crate) async fn page<T>(
+        &self,
+        app: &App,
+        view: impl Fn(&State, &Job) -> T,
+    ) -> CountedPage<T> {
+        let any_state = JobFilter {
+            states: None,
+            ..self.indexed.clone()
         };
-        let jobs = page(self.select(state), self.limit, &self.cursor_tag, position);
-        CountedPage {
-            items: jobs.items.into_iter().map(view).collect(),
-            next: jobs.next,
-            counts: self.with_counts.then(|| self.counts(state)),
-        }
+        let needs_all = self.needs_all_matches(app).await;
+        let after = self.after.as_ref().map(|position| position.2);
+        let mut scan = match (needs_all, self.with_counts) {
+            (true, true) => JobScan::new(&any_state, self.order, None),
+            (true, false) => JobScan::new(&self.indexed, self.order, None),
+            (false, _) => JobScan::new(&self.indexed, self.order, after),
+        };
+        let mut found = FoundJobs::default();
+        let page = app.control.scan(|state, budget| {
+            if let Some(sort) = self.sort.filter(|_| !needs_all) {
+                found.positions = self.sorted(state, sort);
+            } else {
+                let flow = scan.page(state, budget, |job, _| {
+                    self.add(state, &job, &mut found);
+                    match !needs_all && found.positions.len() > self.limit {
+                        true => ControlFlow::Break(()),
+                        false => ControlFlow::Continue(()),
+                    }
+                });
+                if flow.is_continue() {
+                    return ControlFlow::Continue(());
+                }
+            }
+            if self.with_counts && !needs_all {
+                found.counts = state.job_counts(&any_state).unwrap_or_default();
+            }
+            ControlFlow::Break(self.render(state, std::mem::take(&mut found), &view))
+        });
+        page.await
     }
 
-    /// The jobs of the page, and one more if there is a next page.
-    fn select<'s>(&self, state: &'s State) -> Vec<&'s Job> {
-        let is_wanted =
-            |job: &&Job| self.states.contains(&job.record().state) && self.matches(state, job);
-        let after = self.after.as_ref().map(|at| (at.0, at.1.as_str(), at.2));
-        if self.sort.is_none() {
-            let jobs: Box<dyn Iterator<Item = &'s Job> + 's> = match (self.ascending, after) {
-                (true, Some((_, _, id))) => Box::new(state.jobs_after(id)),
-                (true, None) => Box::new(state.jobs()),
-                (false, Some((_, _, id))) => Box::new(state.jobs_before(id).rev()),
-                (false, None) => Box::new(state.jobs().rev()),
+    /// Whether the counts or the order take a scan of all matches. An index serves only the filters
+    /// that have totals, and a walk in search of any other could hold the state for long.
+    async fn needs_all_matches(&self, app: &App) -> bool {
+        if !self.with_counts && self.sort.is_none() {
+            return false;
+        }
+        let mut filter = self.indexed.clone();
+        if !self.with_counts && self.sort == Some(JobSort::Finished) {
+            // The index of this order also serves a range of finish times.
+            filter.finished = None;
+        }
+        let has_totals = |state: &State| state.job_counts(&filter).is_some();
+        !self.filter.has_exact_labels() || !app.control.read(has_totals).await
+    }
+
+    fn sorted(&self, state: &State, sort: JobSort) -> BTreeSet<JobPosition> {
+        let (ascending, after) = (self.order == ScanOrder::Ascending, self.after.as_ref());
+        let jobs = state.sorted_jobs(&self.indexed, sort, ascending, after, self.limit + 1);
+        jobs.iter().map(|job| sort.position(job)).collect()
+    }
+
+    fn has_state(&self, state: JobState) -> bool {
+        let states = self.indexed.states.as_ref();
+        states.is_none_or(|states| states.contains(&state))
+    }
+
+    /// Counts a job, and keeps it if it is among the first that follow the cursor.
+    fn add(&self, state: &State, job: &JobSummary, found: &mut FoundJobs) {
+        let has_labels = |job: &Job| self.filter.matches_labels(&job.spec().labels);
+        if !self.filter.has_exact_labels() && !state.job(job.id).is_some_and(has_labels) {
+            return;
+        }
+        *found.counts.entry(job.state).or_default() += 1;
+        let position = match self.sort {
+            Some(sort) => sort.position(job),
+            None => (0, String::new(), job.id),
+        };
+        let is_ahead = |after: &JobPosition| match self.order {
+            ScanOrder::Ascending => position > *after,
+            ScanOrder::Descending => position < *after,
+        };
+        if !self.has_state(job.state) || !self.after.as_ref().is_none_or(is_ahead) {
+            return;
+        }
+        found.positions.insert(position);
+        if found.positions.len() > self.limit + 1 {
+            match self.order {
+                ScanOrder::Ascending => found.positions.pop_last(),
+                ScanOrder::Descending => found.positions.pop_first(),
             };
-            return jobs.filter(is_wanted).take(self.limit + 1).collect();
         }
-        let mut keys: Vec<SortKey<'s>> = state
-            .jobs()
-            .filter(is_wanted)
-            .map(|job| self.key(job))
-            .filter(|key| after.is_none_or(|after| self.compare(*key, after).is_gt()))
-            .collect();
-        if keys.len() > self.limit {
-            keys.select_nth_unstable_by(self.limit, |a, b| self.compare(*a, *b));
-            keys.truncate(self.limit + 1);
-        }
-        keys.sort_unstable_by(|a, b| self.compare(*a, *b));
-        keys.iter().filter_map(|key| state.job(key.2)).collect()
     }
 
-    fn key<'s>(&self, job: &'s Job) -> SortKey<'s> {
-        let (number, text) = match self.sort {
-            Some("name") => (0, job.spec().name.as_str()),
-            Some("finished") => (job.record().finished.map_or(u64::MAX, |at| at.0), ""),
-            Some("tasks") => (u64::from(job.record().tasks), ""),
-            Some("failed") => (u64::from(job.counts().of(TaskState::Failed)), ""),
-            _ => (0, ""),
+    fn render<T>(
+        &self,
+        state: &State,
+        found: FoundJobs,
+        view: impl Fn(&State, &Job) -> T,
+    ) -> CountedPage<T> {
+        let mut positions = Vec::from_iter(found.positions);
+        if self.order == ScanOrder::Descending {
+            positions.reverse();
+        }
+        let cursor_key = |(number, text, id): &JobPosition| match self.sort {
+            None => id.to_string(),
+            Some(_) => format!("{number}.{text}.{id}"),
         };
-        (number, text, job.id())
-    }
-
-    fn compare<'k>(&self, a: SortKey<'k>, b: SortKey<'k>) -> Ordering {
-        if self.ascending { a.cmp(&b) } else { b.cmp(&a) }
-    }
-
-    /// Applies every filter except `state`.
-    fn matches(&self, state: &State, job: &Job) -> bool {
-        let (spec, record) = (job.spec(), job.record());
-        let is_found =
-            |text: &str| spec.name.as_str().contains(text) || self.searched_id == Some(record.id);
-        (!self.sweeps_only || spec.sweep().is_some())
-            && self.filter.matches(&spec.labels, &spec.namespace)
-            && self.filter.created.contains(Some(record.created))
-            && self.finished.contains(record.finished)
-            && self.name.is_none_or(|name| name == spec.name.as_str())
-            && self
-                .group
-                .is_none_or(|group| spec.group.as_ref().is_some_and(|own| own.as_str() == group))
-            && self.search.as_deref().is_none_or(is_found)
-            && self
-                .failures
-                .is_none_or(|wanted| wanted == (job.counts().of(TaskState::Failed) > 0))
-            && self.filter.matches_owner(state, record.id.0)
-    }
-
-    fn counts(&self, state: &State) -> BTreeMap<String, u64> {
-        let mut counts: BTreeMap<JobState, u64> =
-            JobState::ALL.iter().map(|status| (*status, 0)).collect();
-        for job in state.jobs().filter(|job| self.matches(state, job)) {
-            *counts.entry(job.record().state).or_default() += 1;
+        let listed = page(positions, self.limit, &self.cursor_tag, cursor_key);
+        // A job from an earlier page of the scan may have been removed or changed since.
+        let jobs = listed.items.iter().filter_map(|it| state.job(it.2));
+        let jobs = jobs.filter(|job| self.has_state(job.record().state));
+        let count = |it: &JobState| (it.to_string(), found.counts.get(it).copied().unwrap_or(0));
+        CountedPage {
+            items: jobs.map(|job| view(state, job)).collect(),
+            next: listed.next,
+            counts: (self.with_counts).then(|| JobState::ALL.iter().map(count).collect()),
         }
-        counts
-            .into_iter()
-            .map(|(status, count)| (status.to_string(), count))
-            .collect()
     }
 }

@@ -135,8 +135,7 @@ fn shown_spec(job: &Job) -> Option<serde_json::Value> {
 
 pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let query = JobQuery::of(request)?;
-    let page = |s: &State| query.page(s, |job| view(s, job, false));
-    response::json(&app.control.read(page).await)
+    response::json(&query.page(app, |s, job| view(s, job, false)).await)
 }
 
 pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {

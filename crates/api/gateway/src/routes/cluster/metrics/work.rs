@@ -2,25 +2,16 @@
 
 use std::fmt::Display;
 
-use prism_state::State;
+use prism_state::{JobFilter, State};
 use prism_telemetry::{Gauge, Registry, catalog};
-use prism_types::{Health, InstanceState, JobState, RolloutPhase, TaskState};
+use prism_types::{Health, InstanceState, RolloutPhase, TaskState};
 
 use crate::app::App;
 use crate::routes::agents::attention;
 
 pub(super) fn collect(app: &App, state: &State, scrape: &Registry) {
-    let mut tasks = [0u64; TaskState::ALL.len()];
-    for job in state.jobs() {
-        for (sum, task_state) in tasks.iter_mut().zip(TaskState::ALL) {
-            *sum += u64::from(job.counts().of(*task_state));
-        }
-    }
-    for (count, task_state) in tasks.into_iter().zip(TaskState::ALL) {
-        scrape.set(&catalog::TASKS, [task_state.as_str()], count as f64);
-    }
-    let jobs = state.jobs().map(|job| job.record().state);
-    count_states(scrape, &catalog::JOBS, JobState::ALL, jobs);
+    count_jobs(state, scrape);
+    count_residence(state, scrape);
     let sandboxes = state.sandboxes().map(|sandbox| sandbox.state);
     count_states(scrape, &catalog::SANDBOXES, InstanceState::ALL, sandboxes);
     for agent_state in prism_agents::AgentState::ALL {
@@ -61,6 +52,34 @@ pub(super) fn collect(app: &App, state: &State, scrape: &Registry) {
         [],
         unhealthy.count() as f64,
     );
+}
+
+fn count_jobs(state: &State, scrape: &Registry) {
+    let tasks = state.task_totals();
+    for task_state in TaskState::ALL {
+        let count = tasks.get(task_state).copied().unwrap_or(0);
+        scrape.set(&catalog::TASKS, [task_state.as_str()], count as f64);
+    }
+    let jobs = state.job_counts(&JobFilter::default());
+    for (job_state, count) in jobs.into_iter().flatten() {
+        scrape.set(&catalog::JOBS, [job_state.as_str()], count as f64);
+    }
+}
+
+fn count_residence(state: &State, scrape: &Registry) {
+    let agents = state.agents();
+    for (kind, resident, total) in [
+        (
+            "job",
+            state.resident_jobs().count(),
+            state.job_count() as usize,
+        ),
+        ("agent", agents.resident().len(), agents.agent_count()),
+    ] {
+        let cold = total.saturating_sub(resident);
+        scrape.set(&catalog::RESIDENT_RECORDS, [kind], resident as f64);
+        scrape.set(&catalog::COLD_RECORDS, [kind], cold as f64);
+    }
 }
 
 /// Sets a series for each of `all`, including the states that do not occur.

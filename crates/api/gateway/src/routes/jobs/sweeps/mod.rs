@@ -214,10 +214,7 @@ pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Resp
             &[("best", best_json(job).as_deref().unwrap_or("null"))],
         )
     };
-    let page = app
-        .control
-        .read(|s| query.page(s, |job| summary_json(s, job)))
-        .await;
+    let page = query.page(app, summary_json).await;
     response::json(&prism_api::CountedPage {
         items: response::verbatim(page.items.into_iter())?,
         next: page.next,

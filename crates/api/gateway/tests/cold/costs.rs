@@ -1,0 +1,77 @@
+//! Checks that the cost of a first page does not grow with the number of cold records.
+
+use std::ops::Range;
+
+use prism_gateway_kit::server;
+
+use super::*;
+
+async fn add_cold_records(client: &Client<'_>, numbers: Range<u32>) {
+    for n in numbers {
+        client.submit(&format!("j{n}"), json!({})).await;
+        client.create_paused(&format!("a{n}"), json!({})).await;
+    }
+    wait_for_jobs(client.server).await;
+    cool_all(client.server).await;
+}
+
+/// The cold keys that each request reads. Of three attempts the lowest counts, because the leader's
+/// background work shares the counter.
+async fn reads(client: &Client<'_>, paths: &[String]) -> Vec<u64> {
+    let control = &client.server.control;
+    let mut costs = Vec::new();
+    for path in paths {
+        let mut lowest = u64::MAX;
+        for _ in 0..3 {
+            control.release_cold().await;
+            let before = control.read(State::cold_reads).await;
+            client.send(Request::get(path)).await.ok();
+            lowest = lowest.min(control.read(State::cold_reads).await - before);
+        }
+        costs.push(lowest);
+    }
+    costs
+}
+
+#[tokio::test]
+async fn lists_the_overview_and_metrics_read_no_more_keys_in_a_larger_cluster() {
+    let server = server().await;
+    let admin = Client::new(&server, Role::Admin).await;
+    let rare = Client::new(&server, Role::Submitter).await;
+    let spec = json!({"array": 7, "group": "g", "labels": {"app": "rare"}});
+    rare.submit("rare", spec).await;
+    rare.create_paused("rare", json!({"app": "rare"})).await;
+    let queries = [
+        "jobs?limit=3&counts=true",
+        "jobs?limit=3&order=asc",
+        "jobs?failures=true&counts=true&sort=finished",
+        "jobs?state=RUNNING",
+        "jobs?name=rare&counts=true",
+        "jobs?group=g",
+        "jobs?label=app%3Drare&sort=name",
+        &format!("jobs?owner={}&counts=true", rare.token_id),
+        "sweeps?counts=true",
+        "agents?limit=3",
+        "agents?state=FAILED",
+        "agents?type=chat",
+        "agents?label=app%3Drare",
+        &format!("agents?owner={}", rare.token_id),
+        "agent-types",
+        "approvals",
+        "orphans",
+        "namespaces",
+        "overview",
+        "cluster",
+    ];
+    let mut paths = Vec::from_iter(queries.map(|query| format!("/api/v1/{query}")));
+    paths.push("/metrics".to_owned());
+    add_cold_records(&admin, 0..50).await;
+    let small = reads(&admin, &paths).await;
+    add_cold_records(&admin, 50..150).await;
+    for ((path, small), large) in paths.iter().zip(small).zip(reads(&admin, &paths).await) {
+        assert!(
+            large <= small + 10,
+            "{path} read {small} keys, then {large}"
+        );
+    }
+}

@@ -88,7 +88,7 @@ impl State {
         Ok(())
     }
 
-    fn check_job(&self, job: &Job) -> Result<(), String> {
+    pub(crate) fn check_job(&self, job: &Job) -> Result<(), String> {
         let id = job.id();
         let fail = |violation: &str| Err(format!("{id}: {violation}"));
         let mut counts = crate::Counts::default();

@@ -91,6 +91,7 @@ impl State {
             subtract(*at, longest)
         });
         let timestamps = jobs
+            .chain(self.latest_cold_job_time())
             .chain(nodes)
             .chain(instances)
             .chain(self.workloads().map(|w| w.updated))
@@ -101,7 +102,7 @@ impl State {
 
     /// The minimum timestamp for new IDs, so that they sort in creation order even if a clock went backwards.
     pub fn latest_id_time(&self) -> TimeMs {
-        let job = self.jobs.keys().next_back().map(|id| id.0);
+        let job = self.jobs().next_back().map(|job| job.id().0);
         let instance = self.instances.keys().next_back().map(|id| id.0);
         let ids = job
             .into_iter()
@@ -116,6 +117,7 @@ impl State {
             .filter_map(|job| Some(job.sweep()?.record.reopened));
         ids.chain(namespaces)
             .chain(reopened)
+            .chain(self.latest_cold_reopening())
             .max()
             .unwrap_or_default()
             .after(Millis(1))

@@ -13,21 +13,21 @@ const NODES: u32 = 3;
 
 /// One random step: an operation code and three arguments that `Run::step` interprets.
 #[derive(Clone, Copy, Debug)]
-struct Step {
+pub(crate) struct Step {
     op: u8,
     a: u8,
     b: u8,
     c: u8,
 }
 
-fn steps() -> impl Strategy<Value = Vec<Step>> {
+pub(crate) fn steps() -> impl Strategy<Value = Vec<Step>> {
     let step = (0u8..40, any::<u8>(), any::<u8>(), any::<u8>());
     prop::collection::vec(step.prop_map(|(op, a, b, c)| Step { op, a, b, c }), 1..120)
 }
 
 /// The fixture, and the jobs and assignments that it has acknowledged.
-struct Run {
-    w: World,
+pub(crate) struct Run {
+    pub w: World,
     jobs: Vec<JobId>,
     /// Every assignment so far, including stale ones.
     assignments: Vec<(u32, TaskRef)>,
@@ -36,7 +36,7 @@ struct Run {
 }
 
 impl Run {
-    fn new() -> Self {
+    pub fn new() -> Self {
         Self {
             w: World::new(NODES, 2),
             jobs: Vec::new(),
@@ -150,7 +150,7 @@ impl Run {
         });
     }
 
-    fn step(&mut self, s: Step) {
+    pub fn step(&mut self, s: Step) {
         let node = node_id(u32::from(s.a) % NODES);
         let job = self.job(s.a);
         match s.op {
@@ -248,7 +248,7 @@ impl Run {
     }
 
     /// Checks invariants that span states: no acknowledged job is lost, and each finished task has one current result.
-    fn check(&mut self) {
+    pub fn check(&mut self) {
         self.w.check();
         for id in &self.jobs {
             assert!(
@@ -282,7 +282,7 @@ impl Run {
     }
 
     /// Checks liveness: with healthy nodes and enough time, every job finishes.
-    fn finish_all(&mut self) {
+    pub fn finish_all(&mut self) {
         for n in 0..NODES {
             self.send(ClusterCommand::RegisterNode(Box::new(registration(n, 2))));
             self.send(ClusterCommand::Cordon {

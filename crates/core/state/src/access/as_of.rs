@@ -16,12 +16,10 @@ impl State {
     /// Returns the job that had `name` at `time`, even if it has since been removed.
     pub fn job_as_of(&self, name: &str, visibility: &Visibility, time: TimeMs) -> Option<Id> {
         let namespace = &self.find_job(name, visibility).ok()?.spec().namespace;
-        let mut named = self
-            .jobs()
-            .filter(|job| job.spec().name.as_str() == name && job.spec().namespace == *namespace);
-        let retained = named
-            .rfind(|job| job.record().created <= time)
-            .map(|job| job.id().0);
+        let named = (name.parse().ok()).map(|name| self.jobs_named(namespace, &name, ..));
+        let retained = (named.into_iter().flatten())
+            .rfind(|job| job.created <= time)
+            .map(|job| job.id.0);
         let is_match = |tombstone: &&RemovedRecord| {
             matches!(tombstone.kind, RemovedKind::Job(_))
                 && tombstone.namespace == *namespace

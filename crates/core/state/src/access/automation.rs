@@ -1,6 +1,6 @@
 //! Finds the webhooks, schedules and agents that act on behalf of tokens.
 
-use prism_agents::AgentTypeCommand;
+use prism_agents::{AgentRecord, AgentTypeCommand};
 use prism_types::{Name, Noun, TimeMs, TokenId};
 
 use crate::{
@@ -44,9 +44,38 @@ impl OwnedAutomation {
 }
 
 impl State {
-    /// Returns the webhooks, schedules and unfinished agents that have an owner. An agent stands for
-    /// its children of the same owner, which pause with it.
+    /// Returns everything that acts for an owner. This reads every agent, so a server instead calls
+    /// [`State::automation_of_others`] and [`State::agent_automation`].
     pub fn automation(&self) -> impl Iterator<Item = OwnedAutomation> {
+        let agents = self
+            .agents
+            .agents()
+            .filter_map(|it| self.agent_automation(it));
+        self.automation_of_others().chain(agents)
+    }
+
+    /// Describes an unfinished agent that has an owner. An agent stands for its children of the same
+    /// owner, which pause with it.
+    pub fn agent_automation(&self, agent: &AgentRecord) -> Option<OwnedAutomation> {
+        let owner = self.owner(agent.id.0)?;
+        let parent = agent.parent.and_then(|id| self.agents.agent(id));
+        let follows_parent =
+            parent.is_some_and(|it| !it.is_ending() && self.owner(it.id.0) == Some(owner));
+        (!agent.is_ending() && !follows_parent).then(|| OwnedAutomation {
+            resource: Noun::Agents,
+            id: agent.id.to_string(),
+            pause: AgentStateCommand::Table(prism_agents::AgentCommand::Pause(agent.id)).into(),
+            namespace: Some(agent.namespace.clone()),
+            name: agent.name.to_string(),
+            owner: owner.name.to_string(),
+            tokens: vec![owner.token],
+            paused: agent.pause.is_some(),
+            lacks_right: false,
+        })
+    }
+
+    /// Returns the webhooks, schedules, agent types and backup hooks that have an owner.
+    pub fn automation_of_others(&self) -> impl Iterator<Item = OwnedAutomation> {
         let webhooks = self
             .webhooks()
             .filter(|hook| !hook.owner.is_empty())
@@ -81,26 +110,8 @@ impl State {
                 lacks_right: self.schedule_lacks_right(schedule, owner.token),
             })
         });
-        let agents = self.agents.agents().filter_map(|agent| {
-            let owner = self.owner(agent.id.0)?;
-            let parent = agent.parent.and_then(|id| self.agents.agent(id));
-            let follows_parent =
-                parent.is_some_and(|it| !it.is_ending() && self.owner(it.id.0) == Some(owner));
-            (!agent.is_ending() && !follows_parent).then(|| OwnedAutomation {
-                resource: Noun::Agents,
-                id: agent.id.to_string(),
-                pause: AgentStateCommand::Table(prism_agents::AgentCommand::Pause(agent.id)).into(),
-                namespace: Some(agent.namespace.clone()),
-                name: agent.name.to_string(),
-                owner: owner.name.to_string(),
-                tokens: vec![owner.token],
-                paused: agent.pause.is_some(),
-                lacks_right: false,
-            })
-        });
         webhooks
             .chain(schedules)
-            .chain(agents)
             .chain(self.agent_type_automation())
             .chain(self.backup_hooks())
     }

@@ -3,11 +3,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use prism_types::{FailureCause, JobId, Name, Reason, Rejection, nearest};
+use prism_types::{FailureCause, Name, Reason, Rejection, nearest};
 
 use super::namespace::default_name;
 use crate::view::not_found;
-use crate::{InstanceRecord, Job, NamespaceRecord, RemovedRecord, State, Usage, WorkloadRecord};
+use crate::{
+    InstanceRecord, Job, JobFilter, JobSummary, NamespaceRecord, RemovedRecord, State, Usage,
+    WorkloadRecord,
+};
 
 /// Maximum number of namespaces listed in an error message.
 const LISTED_NAMESPACES_MAX: usize = 6;
@@ -89,7 +92,11 @@ impl State {
     pub fn find_job(&self, text: &str, visibility: &Visibility) -> Result<&Job, Rejection> {
         self.lookup_job(text, visibility)?.ok_or_else(|| {
             let removed = self.find_removed("job", text, visibility);
-            let unknown = || not_found("job", text, self.job_names(visibility));
+            let unknown = || {
+                let newest = self.newest_jobs(visibility);
+                let names = BTreeSet::from_iter(newest.iter().map(|job| job.name.as_str()));
+                not_found("job", text, names)
+            };
             removed.map_or_else(unknown, RemovedRecord::rejection)
         })
     }
@@ -103,29 +110,20 @@ impl State {
         text: &str,
         visibility: &Visibility,
     ) -> Result<Option<&Job>, Rejection> {
-        let by_id = text.parse().ok().and_then(|id| self.jobs.get(&id));
+        let by_id = text.parse().ok().and_then(|id| self.job(id));
         if let Some(job) = by_id.filter(|job| visibility.can_access(&job.spec.namespace)) {
             return Ok(Some(job));
         }
-        let named = text
-            .parse()
-            .ok()
-            .and_then(|name: Name| self.index.jobs.by_name.get(&name));
-        let in_scope = || {
-            named
-                .into_iter()
-                .flatten()
-                .filter(|(namespace, _)| visibility.searches(namespace))
+        let Ok(name) = text.parse::<Name>() else {
+            return Ok(None);
         };
-        let last = in_scope().flat_map(|(_, ids)| ids.iter().rev().take(REOPENED_MAX));
-        let recency = |job: &&Job| {
-            let reopened = job.sweep().map_or(0, |sweep| sweep.record.reopened.0);
-            (job.id().0.unix_ms().max(reopened), job.id())
-        };
-        let last = last.filter_map(|id| self.jobs.get(id)).max_by_key(recency);
-        let mut namespaces: Vec<&str> = in_scope()
-            .map(|(namespace, _)| namespace.as_str())
-            .collect();
+        let mut in_scope = self.namespaces_of_jobs(&name);
+        in_scope.retain(|namespace| visibility.searches(namespace));
+        let newest = |namespace| (self.jobs_named(namespace, &name, ..).rev()).take(REOPENED_MAX);
+        let recency = |job: &JobSummary| (job.id.0.unix_ms().max(job.reopened.0), job.id);
+        let last = in_scope.iter().flat_map(newest).max_by_key(recency);
+        let last = last.and_then(|job| self.job(job.id));
+        let mut namespaces = Vec::from_iter(in_scope.iter().map(Name::as_str));
         // A caller who means a removed job in `default` must not get another team's job instead.
         let default = default_name();
         if namespaces.len() == 1 && namespaces[0] != "default" && visibility.searches(&default) {
@@ -148,51 +146,14 @@ impl State {
         self.lookup_job(text, &Visibility::of(namespace)).ok()?
     }
 
-    /// Names of the newest jobs only, because comparing all names would block other requests.
-    fn job_names<'a>(&'a self, visibility: &'a Visibility) -> BTreeSet<&'a str> {
-        let in_scope = self
-            .jobs()
-            .rev()
-            .filter(|job| visibility.searches(&job.spec.namespace));
-        in_scope
-            .take(SUGGESTION_CANDIDATES_MAX)
-            .map(|job| job.spec.name.as_str())
-            .collect()
-    }
-
-    /// The jobs with this name, oldest first.
-    pub(crate) fn jobs_named<'a>(
-        &'a self,
-        namespace: &Name,
-        name: &Name,
-    ) -> impl DoubleEndedIterator<Item = &'a Job> + use<'a> {
-        let named = self.index.jobs.by_name.get(name);
-        let ids = named.and_then(|namespaces| namespaces.get(namespace));
-        ids.into_iter().flatten().filter_map(|id| self.jobs.get(id))
-    }
-
-    /// The jobs of a group, oldest first.
-    pub(crate) fn jobs_in_group(
-        &self,
-        namespace: &Name,
-        group: &str,
-    ) -> impl Iterator<Item = JobId> + '_ {
-        let key = group.parse().ok().map(|group| (namespace.clone(), group));
-        let ids = key.and_then(|key| self.index.jobs.by_group.get(&key));
-        ids.into_iter().flatten().copied()
-    }
-
-    /// Names of the newest jobs of a namespace, and of their groups.
-    pub(crate) fn job_names_in<'a>(&'a self, namespace: &'a Name) -> impl Iterator<Item = &'a str> {
-        let in_scope = self
-            .jobs()
-            .rev()
-            .filter(move |job| job.spec.namespace == *namespace);
-        let names = |job: &'a Job| job.spec.group.iter().chain([&job.spec.name]);
-        in_scope
-            .take(SUGGESTION_CANDIDATES_MAX)
-            .flat_map(names)
-            .map(Name::as_str)
+    /// The jobs whose names are suggested. Comparing all names would block other requests.
+    pub(crate) fn newest_jobs(&self, visibility: &Visibility) -> Vec<JobSummary> {
+        let filter = JobFilter {
+            visibility: visibility.clone(),
+            ..JobFilter::default()
+        };
+        let newest = self.matching_jobs(&filter, ..).rev();
+        newest.take(SUGGESTION_CANDIDATES_MAX).collect()
     }
 
     /// A sandbox by id, or an active one by name.

@@ -70,7 +70,7 @@ impl<'a> ChangeBuilder<'a> {
         match self.jobs.entry(id) {
             std::collections::btree_map::Entry::Occupied(e) => Some(e.into_mut()),
             std::collections::btree_map::Entry::Vacant(e) => {
-                state.jobs.get(&id).map(|job| e.insert(JobDraft::new(job)))
+                state.job(id).map(|job| e.insert(JobDraft::new(job)))
             }
         }
     }
@@ -78,12 +78,12 @@ impl<'a> ChangeBuilder<'a> {
     /// Returns the job's current record without creating a draft.
     pub fn record(&self, id: JobId) -> Option<&crate::JobRecord> {
         let drafted = self.jobs.get(&id).map(JobDraft::record);
-        drafted.or_else(|| self.state.jobs.get(&id).map(Job::record))
+        drafted.or_else(|| self.state.job(id).map(Job::record))
     }
 
     /// Looks up a job in the committed state, or rejects with `not_found`.
     pub fn require_job(&self, id: JobId) -> Result<&'a Job, Rejection> {
-        let job = self.state.jobs.get(&id);
+        let job = self.state.job(id);
         job.ok_or_else(|| Rejection::new(Reason::NotFound, format!("there is no job {id}")))
     }
 
@@ -372,7 +372,7 @@ fn namespace_of(state: &State, changes: &[Change], subject: &Subject) -> Option<
     };
     match subject {
         Subject::Job(id) | Subject::Task(id, _) => {
-            let known = state.jobs.get(id).map(|j| j.spec.namespace.clone());
+            let known = state.job(*id).map(|j| j.spec.namespace.clone());
             known.or_else(|| added(id))
         }
         Subject::Sandbox(id) => {

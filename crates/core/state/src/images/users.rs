@@ -32,7 +32,7 @@ impl State {
             return expired;
         }
         let jobs = self
-            .jobs()
+            .resident_jobs()
             .map(|job| &**job.spec())
             .chain(self.scheduled_specs());
         let mut used = BTreeSet::from_iter(jobs.filter_map(|it| key(&it.namespace, &it.image)));
@@ -46,6 +46,7 @@ impl State {
             .filter(|it| !it.state.is_final() || it.is_kept());
         used.extend(instances.filter_map(|it| instance_key(&it.spec)));
         expired.retain(|it| !used.contains(&(&it.namespace, it.image.digest.as_str())));
+        expired.retain(|it| !self.has_cold_job_with_image(&it.namespace, it.image.digest.as_str()));
         expired
     }
 
@@ -72,10 +73,7 @@ impl State {
         {
             return Some(format!("schedule {}", spec.name));
         }
-        let mut jobs = self
-            .jobs()
-            .filter(|job| !job.record().state.is_final())
-            .map(|job| &**job.spec());
+        let mut jobs = self.active_jobs().map(|job| &**job.spec());
         if let Some(spec) = jobs.find(|it| key(&it.namespace, &it.image) == own) {
             return Some(format!("job {}", spec.name));
         }

@@ -8,7 +8,7 @@ use super::DataEffect::Abandon;
 use super::entry::counted;
 use super::mounts::{MountedData, disk_name, of_workload};
 use super::{DataEffect, DataImpact, DataKind, KnownSnapshot};
-use crate::{BLOCK, Job, NodeRecord, State};
+use crate::{NodeRecord, State};
 
 /// A drain moves no data, so it leaves behind exactly what a removal would abandon.
 pub(super) fn drain(state: &State, id: NodeId, snapshots: &[KnownSnapshot]) -> Vec<DataImpact> {
@@ -153,29 +153,30 @@ fn repositories(state: &State, node: NodeId) -> Vec<DataImpact> {
 }
 
 fn task_files(state: &State, node: &NodeRecord) -> Vec<DataImpact> {
-    let mut counts = BTreeMap::<(&Name, DataKind), usize>::new();
-    for spec in state.jobs().filter(|job| ran_on(job, node)).map(Job::spec) {
-        *counts.entry((&spec.namespace, DataKind::Logs)).or_default() += 1;
-        if !spec.project.outputs.paths.is_empty()
-            && node.offers.bucket != Some(BucketState::AllSent)
-        {
-            *counts
-                .entry((&spec.namespace, DataKind::Outputs))
-                .or_default() += 1;
+    let resident = state
+        .resident_jobs()
+        .filter(|job| job.ran_on().contains(&node.no));
+    let resident = resident.map(|job| (job.spec.namespace.clone(), job.spec.has_outputs(), 1));
+    let cold = [false, true].into_iter().flat_map(|has_outputs| {
+        let totals = state.cold_jobs_on(node.no, has_outputs);
+        totals.map(move |(namespace, jobs)| (namespace, has_outputs, jobs))
+    });
+    let mut counts = BTreeMap::<(Name, DataKind), usize>::new();
+    for (namespace, has_outputs, jobs) in resident.chain(cold) {
+        let jobs = usize::try_from(jobs).unwrap_or(usize::MAX);
+        *counts
+            .entry((namespace.clone(), DataKind::Logs))
+            .or_default() += jobs;
+        if has_outputs && node.offers.bucket != Some(BucketState::AllSent) {
+            *counts.entry((namespace, DataKind::Outputs)).or_default() += jobs;
         }
     }
     counts
         .into_iter()
         .map(|((namespace, kind), jobs)| {
             DataImpact::new(Abandon, kind, counted(jobs, "job"), "")
-                .within(namespace)
+                .within(&namespace)
                 .on(Some(node.id))
         })
         .collect()
-}
-
-fn ran_on(job: &Job, node: &NodeRecord) -> bool {
-    job.touched_blocks()
-        .flat_map(|block| job.cells(block * BLOCK).take(BLOCK as usize))
-        .any(|(_, cell)| cell.node() == Some(node.no))
 }

@@ -1,5 +1,7 @@
 //! The effects of commands that delete something.
 
+use std::ops::Bound;
+
 use prism_types::{AgentId, Id, InstanceId, JobId, Name, NodeId};
 
 use super::DataEffect::{Delete, Keep};
@@ -87,7 +89,7 @@ pub(super) fn agent(state: &State, id: AgentId) -> Vec<DataImpact> {
     let (mut pending, mut descendants) = (vec![id], 0);
     while let Some(parent) = pending.pop() {
         descendants += usize::from(parent != id);
-        pending.extend(state.agents().children(parent).map(|child| child.id));
+        pending.extend((state.agents()).child_ids(parent, (Bound::Unbounded, Bound::Unbounded)));
     }
     let name = match descendants {
         0 => format!("agent {}", agent.name),
@@ -117,14 +119,13 @@ pub(super) fn namespace(
     snapshots: &[KnownSnapshot],
 ) -> Vec<DataImpact> {
     let (mut entries, agents) = (Vec::new(), state.agents());
-    let jobs = state.jobs().filter(|job| job.spec().namespace == *name);
+    let active = state
+        .active_jobs()
+        .filter(|job| job.spec().namespace == *name);
+    let jobs = active.count() + state.finished_job_count(name);
     for (kind, count, noun) in [
-        (DataKind::Results, jobs.count(), "job"),
-        (
-            DataKind::AgentState,
-            agents.agents_in(name, None).count(),
-            "agent",
-        ),
+        (DataKind::Results, jobs, "job"),
+        (DataKind::AgentState, agents.count_in(name), "agent"),
         (
             DataKind::AgentState,
             agents.keys(name, "").count(),

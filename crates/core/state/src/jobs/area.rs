@@ -11,7 +11,7 @@ use crate::decide::draft::ChangeBuilder;
 use crate::decide::restore::{RestoreBuilder, RestoreConflicts};
 use crate::load::StoredRecord;
 use crate::prefix::Prefix;
-use crate::{Change, CorruptRecord, JobChange, State};
+use crate::{Change, CorruptRecord, Job, JobChange, State};
 
 pub(crate) struct Jobs;
 
@@ -35,41 +35,17 @@ impl Area for Jobs {
     }
 
     fn dump(&self, state: &State, out: &mut Vec<Change>) {
-        for (id, job) in &state.jobs {
-            out.push(Change::Job(JobChange::Added(
-                job.record.clone(),
-                Arc::clone(&job.spec),
-            )));
-            out.extend(job.blocks.iter().map(|(number, block)| {
-                Change::Job(JobChange::Block {
-                    job: *id,
-                    number: *number,
-                    block: block.clone(),
-                })
-            }));
-            out.extend(job.slots.iter().map(|(node, slots)| {
-                Change::Job(JobChange::Slots {
-                    job: *id,
-                    node: *node,
-                    slots: *slots,
-                })
-            }));
-            let attempts = job.attempts.iter();
-            out.extend(attempts.map(|(i, a)| Change::Job(JobChange::Attempts(*id, *i, a.clone()))));
-            if let Some(sweep) = &job.sweep {
-                if sweep.record != crate::SweepRecord::default() {
-                    out.push(Change::Job(JobChange::Sweep(*id, sweep.record.clone())));
-                }
-                let beams = sweep.beams.iter();
-                out.extend(beams.map(|(i, b)| Change::Job(JobChange::Beam(*id, *i, b.clone()))));
-            }
-        }
+        out.extend(state.resident_jobs().flat_map(Job::changes));
         out.extend(state.first_run_changes());
     }
 
     fn restore_conflicts(&self, state: &State, conflicts: &mut RestoreConflicts) {
         let first = state.jobs().next().map(|it| it.spec.name.to_string());
-        conflicts.add("job", state.jobs.len(), first);
+        conflicts.add(
+            "job",
+            usize::try_from(state.job_count()).unwrap_or(usize::MAX),
+            first,
+        );
     }
 
     fn restore(&self, _: &mut RestoreBuilder, _: &State) -> Result<(), Rejection> {
@@ -82,11 +58,7 @@ impl Area for Jobs {
             ClockStep::By(by) => at.stepped(by),
             ClockStep::NewLeader => at.min(now.after(longest)),
         });
-        for known in state
-            .jobs
-            .values()
-            .filter(|job| !job.record.state.is_final())
-        {
+        for known in state.active_jobs() {
             // A budget counts from the job's start, and a job must not finish before it started.
             let latest = known.record.started.unwrap_or(known.record.created);
             let by = step.shift(latest, now);
@@ -125,23 +97,44 @@ impl Area for Jobs {
     }
 }
 
+impl Job {
+    /// The changes that recreate the job, except its first runs.
+    pub(super) fn changes(&self) -> Vec<Change> {
+        let job = self.id();
+        let mut changes = vec![JobChange::Added(
+            self.record.clone(),
+            Arc::clone(&self.spec),
+        )];
+        let blocks = self.blocks.clone().into_iter();
+        changes.extend(blocks.map(|(number, block)| JobChange::Block { job, number, block }));
+        let slots = self.slots.clone().into_iter();
+        changes.extend(slots.map(|(node, slots)| JobChange::Slots { job, node, slots }));
+        let attempts = self.attempts.iter();
+        changes.extend(attempts.map(|(task, it)| JobChange::Attempts(job, *task, it.clone())));
+        if let Some(sweep) = &self.sweep {
+            if sweep.record != crate::SweepRecord::default() {
+                changes.push(JobChange::Sweep(job, sweep.record.clone()));
+            }
+            let beams = sweep.beams.iter();
+            changes.extend(beams.map(|(beam, it)| JobChange::Beam(job, *beam, it.clone())));
+        }
+        changes.into_iter().map(Change::Job).collect()
+    }
+}
+
 /// Removes as many of the namespace's jobs as fit in one decision, and returns the number remaining.
 pub(crate) fn remove_jobs(d: &mut ChangeBuilder<'_>, name: &Name) -> usize {
     let state = d.state;
-    let Some(footprint) = state.index.cluster.footprints.by_namespace.get(name) else {
-        return 0;
-    };
-    let (mut remaining, mut keys) = (footprint.finished.len(), 0);
-    for job in footprint
-        .finished
-        .iter()
-        .filter_map(|(_, id)| state.job(*id))
+    let (mut remaining, mut keys) = (state.finished_job_count(name), 0);
+    for job in state
+        .jobs_by_finish(name)
+        .filter_map(|(_, id)| state.job(id))
     {
         if keys >= remove::BATCH_KEYS_MAX {
             break;
         }
         keys += remove::without_tombstone(d, job);
-        remaining -= 1;
+        remaining = remaining.saturating_sub(1);
     }
     remaining
 }

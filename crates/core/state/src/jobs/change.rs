@@ -94,8 +94,25 @@ impl StoredJob {
     }
 }
 
-impl AreaChange for JobChange {
-    fn apply(&self, state: &mut State) {
+impl JobChange {
+    /// The job that the change alters or removes.
+    pub(crate) fn existing_job(&self) -> Option<JobId> {
+        match self {
+            Self::Added(..) | Self::Blob(..) | Self::BlobRemoved(_) => None,
+            Self::Put(record) => Some(record.id),
+            Self::Removed(job) => Some(job.id),
+            Self::Verification(job, ..)
+            | Self::Spec(job, _)
+            | Self::Block { job, .. }
+            | Self::Slots { job, .. }
+            | Self::Results { job, .. }
+            | Self::Attempts(job, ..)
+            | Self::Sweep(job, _)
+            | Self::Beam(job, ..) => Some(*job),
+        }
+    }
+
+    fn change_job(&self, state: &mut State) {
         match self {
             Self::Verification(id, task, run) => state.put_first_run(*id, *task, run.as_ref()),
             Self::Added(record, spec) => {
@@ -125,6 +142,20 @@ impl AreaChange for JobChange {
                     state.index.cluster.footprints.add_results(job, records);
                 }
             }
+        }
+    }
+}
+
+impl AreaChange for JobChange {
+    fn apply(&self, state: &mut State) {
+        let id = match self {
+            Self::Added(record, _) => Some(record.id),
+            _ => self.existing_job(),
+        };
+        if let Some(id) = id {
+            state.unindex_idle(id);
+            self.change_job(state);
+            state.index_idle(id);
         }
     }
 

@@ -1,4 +1,4 @@
-//! The indexes of jobs, and the code that keeps them current.
+//! The indexes of resident jobs, and the code that keeps them current.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -27,6 +27,8 @@ pub(crate) struct JobIndex {
     pub queue_by_shape: BTreeMap<TaskShape, BTreeSet<QueueKey>>,
     /// Retrying tasks by when they are due.
     pub retry_timers: BTreeSet<(TimeMs, JobId, u32)>,
+    /// Jobs that may cool, by finish time.
+    pub idle: BTreeSet<(TimeMs, JobId)>,
     /// Sweeps by budget deadline.
     pub budgets: BTreeSet<(TimeMs, JobId)>,
 }

@@ -222,6 +222,17 @@ impl Job {
         self.blocks.keys().copied()
     }
 
+    /// The nodes that run or last ran the job's tasks, and so have their logs.
+    pub(crate) fn ran_on(&self) -> BTreeSet<NodeNo> {
+        let cells = self.blocks.values().flat_map(Block::to_vec);
+        cells.filter_map(|cell| cell.node()).collect()
+    }
+
+    /// Whether the job has an uploaded directory or saves output files.
+    pub(crate) fn has_project_files(&self) -> bool {
+        !self.spec.project.trees.is_empty() || self.spec.has_outputs()
+    }
+
     /// The cells of a block, untouched ones included.
     pub(crate) fn block_cells(&self, number: u32) -> Vec<Cell> {
         self.blocks.get(&number).map_or_else(

@@ -18,6 +18,8 @@ pub struct Sweep {
     /// For each rung of each bracket ([`rung_at`]), the metric and index of every beam that reached it, best first.
     rungs: Vec<Vec<(f64, u32)>>,
     stopped: u32,
+    /// The estimated stored size of `beams`.
+    beam_bytes: u64,
     rule: Option<EarlyStop>,
 }
 
@@ -33,6 +35,7 @@ impl Sweep {
             beams: BTreeMap::new(),
             rungs: vec![Vec::new(); rungs],
             stopped: 0,
+            beam_bytes: 0,
             rule: work.early_stop.clone(),
         }
     }
@@ -67,9 +70,17 @@ impl Sweep {
         self.beams.get(&index).is_some_and(|b| b.stopped)
     }
 
+    /// The estimated size of the sweep's stored records.
+    pub(crate) fn stored_bytes(&self) -> u64 {
+        self.beam_bytes + self.best().map_or(0, |best| best.result.len() as u64)
+    }
+
     /// Replaces a beam's record and updates its rank on each rung.
     pub(crate) fn put_beam(&mut self, index: u32, new: BeamRecord) {
-        let old = self.beams.remove(&index).unwrap_or_default();
+        let old = self.beams.remove(&index);
+        self.beam_bytes += beam_bytes(&new);
+        self.beam_bytes -= old.as_ref().map_or(0, beam_bytes);
+        let old = old.unwrap_or_default();
         if let Some(rule) = self.rule.as_ref().filter(|_| old.rungs != new.rungs) {
             let direction = rule.halving().direction;
             let rungs = &mut self.rungs[rung_at(rule, index, 0) as usize..];
@@ -91,6 +102,11 @@ impl Sweep {
         self.stopped += u32::from(new.stopped);
         self.beams.insert(index, new);
     }
+}
+
+fn beam_bytes(beam: &BeamRecord) -> u64 {
+    const FIXED_BYTES: usize = 200;
+    (FIXED_BYTES + beam.line.len() + size_of_val(&beam.rungs[..])) as u64
 }
 
 /// The position of a beam's `k`-th rung among the rungs of all brackets.

@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
+use std::ops::Bound;
 
 use prism_spec::{FileSpec, JobSpec};
 use prism_types::{JobId, NodeId, Reason, TaskState, TimeMs};
@@ -30,40 +31,47 @@ pub struct TaskView {
 }
 
 impl State {
-    /// Every job, oldest first; `rev()` for newest first.
+    /// Every job, oldest first; `rev()` for newest first. Each cold job that the caller takes is
+    /// read from disk, so a server must not take them all.
     pub fn jobs(&self) -> impl DoubleEndedIterator<Item = &Job> {
+        self.jobs_between(..)
+    }
+
+    /// The jobs in memory, oldest first. They include all active jobs.
+    pub fn resident_jobs(&self) -> impl DoubleEndedIterator<Item = &Job> {
         self.jobs.values()
+    }
+
+    /// The jobs that have not finished, oldest first.
+    pub fn active_jobs(&self) -> impl DoubleEndedIterator<Item = &Job> {
+        self.jobs
+            .values()
+            .filter(|job| !job.record.state.is_final())
     }
 
     /// The jobs after `id`, oldest first. Used for pagination.
     pub fn jobs_after(&self, id: JobId) -> impl DoubleEndedIterator<Item = &Job> {
-        use std::ops::Bound;
-        self.jobs
-            .range((Bound::Excluded(id), Bound::Unbounded))
-            .map(|(_, j)| j)
+        self.jobs_between((Bound::Excluded(id), Bound::Unbounded))
     }
 
     /// The jobs before `id`. Use `rev()` to paginate newest first.
     pub fn jobs_before(&self, id: JobId) -> impl DoubleEndedIterator<Item = &Job> {
-        self.jobs.range(..id).map(|(_, j)| j)
+        self.jobs_between(..id)
     }
 
     /// A job by id.
     pub fn job(&self, id: JobId) -> Option<&Job> {
-        self.jobs.get(&id)
+        self.jobs.get(&id).or_else(|| Some(&self.cold_job(id)?.job))
     }
 
     /// For a job that was cancelled by a failed dependency, returns the job at the root of the failure chain.
     pub fn root_failed_dependency(&self, id: JobId) -> Option<&Job> {
         let has_failed_dependency = |job: &Job| job.record.cancel == Some(Reason::DependencyFailed);
-        let mut job = self
-            .jobs
-            .get(&id)
-            .filter(|job| has_failed_dependency(job))?;
+        let mut job = self.job(id).filter(|job| has_failed_dependency(job))?;
         while has_failed_dependency(job) {
             // The loop terminates because a dependency is always older than its dependent.
             let record = &job.record;
-            let mut after = record.after.iter().filter_map(|id| self.jobs.get(id));
+            let mut after = record.after.iter().filter_map(|id| self.job(*id));
             job = after.find(|other| record.is_blocked_by(&other.record))?;
         }
         Some(job)
@@ -109,17 +117,13 @@ impl State {
 
     /// One task.
     pub fn task(&self, job: JobId, index: u32) -> Option<TaskView> {
-        let cell = self.jobs.get(&job)?.cell(index)?;
+        let cell = self.job(job)?.cell(index)?;
         Some(self.task_view(index, cell))
     }
 
     /// A job's tasks from number `from` on, in order.
     pub fn tasks(&self, job: JobId, from: u32) -> impl Iterator<Item = TaskView> + '_ {
-        let cells = self
-            .jobs
-            .get(&job)
-            .into_iter()
-            .flat_map(move |j| j.cells(from));
+        let cells = self.job(job).into_iter().flat_map(move |j| j.cells(from));
         cells.map(|(index, cell)| self.task_view(index, cell))
     }
 

@@ -167,7 +167,7 @@ impl State {
         let mut ids: BTreeSet<JobId> = schedule.runs.iter().filter_map(|run| run.job).collect();
         ids.extend(&schedule.jobs);
         ids.into_iter()
-            .filter_map(|id| self.job(id))
+            .filter_map(|id| self.jobs.get(&id))
             .filter(|job| !job.record.state.is_final())
             .collect()
     }

@@ -91,7 +91,7 @@ impl<'a> UserIndex<'a> {
                 Some(spec),
             ));
         }
-        for job in state.jobs().filter(|it| !it.record().state.is_final()) {
+        for job in state.active_jobs() {
             index.add(DataUser::new(
                 format!("job {}", job.spec().name),
                 &job.spec().attached,

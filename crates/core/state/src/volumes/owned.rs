@@ -59,7 +59,7 @@ impl State {
         let mut users: Vec<&Attachments> = Vec::new();
         users.extend(self.agent_specs().map(|spec| &spec.attached));
         users.extend(self.scheduled_specs().map(|spec| &spec.attached.0));
-        for job in self.jobs().filter(|job| !job.record().state.is_final()) {
+        for job in self.active_jobs() {
             users.push(&job.spec().attached.0);
         }
         for sandbox in self

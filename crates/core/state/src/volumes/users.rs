@@ -3,10 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use prism_agents::{AgentName, Digest};
 use prism_spec::Attachments;
 
 use super::image_volume_keys;
 use crate::{State, WorkloadRecord};
+
+/// The agents of one program that are named as users of its volumes. A type can have millions.
+const LISTED_AGENTS_MAX: usize = 1_000;
 
 /// Work that mounts a volume, or will when it next runs.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -51,7 +55,7 @@ impl State {
                 self.workload_volume_keys(workload),
             );
         }
-        for job in self.jobs().filter(|job| !job.record().state.is_final()) {
+        for job in self.active_jobs() {
             add("job", &job.spec().name, mounted(&job.spec().attached));
         }
         for sandbox in self
@@ -67,15 +71,12 @@ impl State {
         for spec in self.scheduled_specs() {
             add("schedule", &spec.name, mounted(&spec.attached));
         }
-        for agent in self.agents.agents() {
-            if (!agent.is_finished() || agent.can_continue())
-                && let Some(stored) = self.agent_programs.get(&agent.program)
-            {
-                add(
-                    "agent",
-                    &agent.name,
-                    mounted(&stored.program.instance.attached),
-                );
+        for (digest, stored) in &self.agent_programs {
+            let keys = mounted(&stored.program.instance.attached);
+            if !keys.is_empty() {
+                for name in self.agents_with_program(digest) {
+                    add("agent", &name, keys.clone());
+                }
             }
         }
         for of in self.agents.types() {
@@ -85,6 +86,23 @@ impl State {
             }
         }
         users
+    }
+
+    /// The names of the oldest agents with this program that can still run.
+    fn agents_with_program(&self, digest: &Digest) -> impl Iterator<Item = AgentName> {
+        let resident = (self.agents.resident())
+            .filter(|it| it.program == *digest && (!it.is_finished() || it.can_continue()));
+        let mut agents = Vec::from_iter(resident.map(|it| (it.id, it.name.clone())));
+        for (class, _) in self.agents.cold_classes_of(digest) {
+            if !class.state.is_finished() || class.can_continue {
+                agents.extend(self.agents.cold_members(&class).take(LISTED_AGENTS_MAX));
+            }
+        }
+        agents.sort_unstable_by_key(|(id, _)| *id);
+        agents
+            .into_iter()
+            .take(LISTED_AGENTS_MAX)
+            .map(|(_, name)| name)
     }
 
     fn workload_volume_keys(&self, workload: &WorkloadRecord) -> Vec<String> {

@@ -147,7 +147,7 @@ impl State {
             protocol: PortProtocol::Tcp,
         };
         let has_port = |ports: &[PublishedPort]| ports.iter().any(|it| it.conflicts_with(&port));
-        let mut jobs = self.jobs().filter(|it| !it.record().state.is_final());
+        let mut jobs = self.active_jobs();
         let mut sandboxes = self.sandboxes().filter(|it| !it.state.is_final());
         self.workloads().any(|it| has_port(&it.published))
             || self.nodes().any(|it| it.port_in_use(&port))

@@ -1,12 +1,8 @@
 //! Queries for placing and scaling workloads.
 
-use std::collections::BTreeSet;
+use prism_types::{InstanceRole, Name, NodeId, WorkloadId};
 
-use prism_types::{InstanceRole, JobId, Name, NodeId, WorkloadId};
-
-use crate::{
-    InstanceRecord, Job, Node, State, WorkloadRecord, instance_mismatch, unmet_constraint,
-};
+use crate::{InstanceRecord, Node, State, WorkloadRecord, instance_mismatch, unmet_constraint};
 
 impl State {
     /// The replicas of the target revision, including finished ones but not retired ones.
@@ -124,11 +120,9 @@ impl State {
 
     /// The number of unfinished tasks in all jobs with this name or group.
     pub fn queue_length(&self, namespace: &Name, job: &Name) -> u64 {
-        let named = self.jobs_named(namespace, job).map(Job::id);
-        let ids: BTreeSet<JobId> = named
-            .chain(self.jobs_in_group(namespace, job.as_str()))
-            .collect();
-        let jobs = ids.into_iter().filter_map(|id| self.job(id));
+        let members = self.active_in_group(namespace, job);
+        let jobs =
+            (self.active_named(namespace, job)).chain(members.filter(|it| it.spec.name != *job));
         jobs.map(|job| u64::from(job.counts.total() - job.counts.finished()))
             .sum()
     }

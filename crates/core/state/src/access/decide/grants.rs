@@ -158,7 +158,7 @@ fn check_unused(
             )?;
         }
     }
-    for job in state.jobs().filter(|job| !job.record().state.is_final()) {
+    for job in state.active_jobs() {
         let (id, spec) = (job.id(), job.spec());
         check("job", &id, &spec.namespace, &spec.attached.publish, &[])?;
     }

@@ -97,10 +97,7 @@ fn shared_kernel_work(state: &State, name: &Name) -> Option<String> {
     if let Some(spec) = state.scheduled_specs().find(|spec| job_shares(spec)) {
         return Some(format!("schedule {}", spec.name));
     }
-    if let Some(job) = state
-        .jobs()
-        .find(|job| !job.record.state.is_final() && job_shares(&job.spec))
-    {
+    if let Some(job) = state.active_jobs().find(|job| job_shares(&job.spec)) {
         return Some(format!("job {}", job.id()));
     }
     let instance = state

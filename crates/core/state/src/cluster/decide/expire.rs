@@ -1,8 +1,7 @@
 //! Enforces the retention policy, removing the earliest finished jobs in each namespace first.
 
 use std::cell::LazyCell;
-use std::collections::{BTreeMap, BTreeSet, btree_set};
-use std::iter::{Peekable, Rev};
+use std::collections::{BTreeMap, BTreeSet};
 
 use prism_types::{
     Bytes, InstanceId, JobId, JobState, Millis, Name, Rejection, TimeMs, fair_limit,
@@ -10,12 +9,13 @@ use prism_types::{
 
 use crate::access::decide::token;
 use crate::cluster::history::ADMINISTRATION_AGE_MIN;
-use crate::cluster::retention::{Footprint, Footprints};
+use crate::cluster::retention::RemainingJobs;
 use crate::decide::draft::ChangeBuilder;
+use crate::jobs::decide::any_dependencies::ActiveDependencies;
 use crate::jobs::decide::remove;
 use crate::{
-    AccessChange, Change, ClusterChange, Expiry, Job, NamespaceRecord, RemovedRecord, Reply,
-    Retention, RetentionRecord, State, Subject, Visibility,
+    AccessChange, Change, ClusterChange, Expiry, Job, Limits, NamespaceRecord, RemovedRecord,
+    Reply, Retention, RetentionRecord, State, Subject, Visibility,
 };
 
 /// Minimum retention of a finished job, so that waiting clients can read its result.
@@ -113,61 +113,7 @@ pub(crate) fn record_snapshot_removal(
 /// Removes one bounded batch of expired data. The next call continues.
 pub(crate) fn expire(d: &mut ChangeBuilder<'_>, expiry: &Expiry) -> Reply {
     let (state, now) = (d.state, d.now);
-    let footprints = &state.index.cluster.footprints.by_namespace;
-    // Namespaces that retain forever are outside the memory budget, so they do not shrink the others' shares.
-    let is_budgeted = |name: &Name| state.limits(Some(name), now).age.is_some();
-    let budgeted = footprints.iter().filter(|(name, _)| is_budgeted(name));
-    let sizes = budgeted.map(|(_, footprint)| RemainingJobs::of(state, footprint).memory());
-    let share = fair_limit(sizes.collect(), expiry.budget.0);
-    let needed = LazyCell::new(|| remove::active_dependencies(state));
-    let mut keys = 0;
-    for (name, footprint) in footprints {
-        let limits = state.limits(Some(name), now);
-        let age = limits.age.filter(|_| expiry.by_age);
-        let (mut remaining, mut failures) = (
-            RemainingJobs::of(state, footprint),
-            GroupFailures::default(),
-        );
-        for (ended, id) in &footprint.finished {
-            if keys >= remove::BATCH_KEYS_MAX || ended.after(RETENTION_MIN) > now {
-                break;
-            }
-            let limit_text = if let Some(age) = age.filter(|age| state.is_older(*ended, *age, now))
-            {
-                format!("finished work for {}", age.to_exact_string())
-            } else if let Some(max) = limits.jobs.filter(|max| remaining.jobs() > *max as usize) {
-                format!("{max} finished jobs")
-            } else if let Some(max) = limits.size.filter(|max| remaining.size() > max.0) {
-                format!("{max} of finished jobs")
-            } else if is_budgeted(name) && remaining.memory() > share {
-                let share = Bytes::mib(share >> 20);
-                format!("{share} of finished jobs, its share of the server's memory")
-            } else {
-                break;
-            };
-            let is_in_use = expiry.in_use.contains(id)
-                || needed.contains_key(id)
-                || state.agents.job_step(*id).is_some()
-                || is_held_for_home(state, *id, now)
-                    && !(is_budgeted(name) && remaining.memory() > share);
-            if let Some(job) = state.job(*id).filter(|job| {
-                !is_in_use
-                    && !remaining.shadows_older(state, job)
-                    && !failures.try_exempt(state, job, now)
-            }) {
-                keys += remove::with_tombstone(
-                    d,
-                    job,
-                    format!("by the retention policy: namespace {name} keeps {limit_text}"),
-                );
-                remaining.removed.insert(*id);
-            }
-            // Stop counting exempt jobs too, or newer jobs would be removed in their place.
-            if let Some(job) = state.job(*id) {
-                remaining.exclude(job);
-            }
-        }
-    }
+    expire_jobs(d, expiry);
     for removed in state.index.cluster.removed.values() {
         let surplus = removed.len().saturating_sub(TOMBSTONES_MAX);
         let expired = removed.iter().enumerate().take_while(|(n, (at, _))| {
@@ -185,14 +131,88 @@ pub(crate) fn expire(d: &mut ChangeBuilder<'_>, expiry: &Expiry) -> Reply {
     Reply::Ok
 }
 
+fn expire_jobs(d: &mut ChangeBuilder<'_>, expiry: &Expiry) {
+    let (state, now) = (d.state, d.now);
+    let resident = state.index.cluster.footprints.by_namespace.keys().cloned();
+    let names = BTreeSet::from_iter(resident.chain(state.cold_job_namespaces()));
+    let mut namespaces = Vec::from_iter(names.iter().filter_map(|name| {
+        let limits = state.limits(Some(name), now);
+        let is_limited = limits.age.is_some() || limits.jobs.is_some() || limits.size.is_some();
+        is_limited.then(|| (name, limits, RemainingJobs::of(state, name)))
+    }));
+    // Namespaces that retain forever are outside the memory budget, so they do not shrink the others' shares.
+    let budgeted = namespaces.iter_mut().filter(|it| it.1.age.is_some());
+    let share = fair_limit(budgeted.map(|it| it.2.memory()).collect(), expiry.budget.0);
+    let needed = LazyCell::new(|| ActiveDependencies::of(state));
+    let mut keys = 0;
+    for (name, limits, mut remaining) in namespaces {
+        let mut failures = GroupFailures::default();
+        let share = limits.age.and(Some(share));
+        let limits = Limits {
+            age: limits.age.filter(|_| expiry.by_age),
+            ..limits
+        };
+        // Returns the job if it was above a limit, in which case the next one may be too.
+        let mut examine = |remaining: &mut RemainingJobs<'_>, entry: (TimeMs, JobId)| {
+            let (ended, id) = entry;
+            if keys >= remove::BATCH_KEYS_MAX || ended.after(RETENTION_MIN) > now {
+                return None;
+            }
+            let exceeded_share =
+                share.filter(|share| remaining.is_pinned(entry) && remaining.memory() > *share);
+            let age = limits.age.filter(|age| state.is_older(ended, *age, now));
+            let limit = exceeded_limit(Limits { age, ..limits }, exceeded_share, remaining)?;
+            let job = state.job(id)?;
+            let is_in_use = expiry.in_use.contains(&id)
+                || needed.dependent_of(job).is_some()
+                || state.agents.job_step(id).is_some()
+                || is_held_for_home(job, now) && exceeded_share.is_none();
+            if !is_in_use && !remaining.shadows_older(job) && !failures.try_exempt(state, job, now)
+            {
+                let why = format!("by the retention policy: namespace {name} keeps {limit}");
+                keys += remove::with_tombstone(d, job, why);
+                remaining.removed.insert(id);
+            }
+            Some(job)
+        };
+        // Exempt jobs stop counting too, or newer jobs would be removed in their place.
+        let mut by_finish = state.jobs_by_finish(name);
+        while let Some(job) = by_finish.next().and_then(|it| examine(&mut remaining, it)) {
+            remaining.exclude(job);
+        }
+        while let Some(job) = (remaining.first_pinned()).and_then(|it| examine(&mut remaining, it))
+        {
+            remaining.exclude(job);
+        }
+    }
+}
+
+/// Describes the first limit that is exceeded. `limits.age` and `share` are set only if they are.
+fn exceeded_limit(
+    limits: Limits,
+    share: Option<u64>,
+    remaining: &mut RemainingJobs<'_>,
+) -> Option<String> {
+    if let Some(age) = limits.age {
+        Some(format!("finished work for {}", age.to_exact_string()))
+    } else if let Some(max) = limits.jobs.filter(|max| remaining.jobs() > *max as usize) {
+        Some(format!("{max} finished jobs"))
+    } else if let Some(max) = limits.size.filter(|max| remaining.size() > max.0) {
+        Some(format!("{max} of finished jobs"))
+    } else {
+        let share = Bytes::mib(share? >> 20);
+        Some(format!(
+            "{share} of finished jobs, its share of the server's memory"
+        ))
+    }
+}
+
 /// Whether another cluster sent this job and may still read its results. That cluster deletes the
 /// job together with its own record.
-fn is_held_for_home(state: &State, id: JobId, now: TimeMs) -> bool {
+fn is_held_for_home(job: &Job, now: TimeMs) -> bool {
     const HOLD: Millis = Millis(30 * 24 * 3_600_000);
-    state.job(id).is_some_and(|job| {
-        let is_recent = job.record.finished.is_some_and(|at| at.after(HOLD) > now);
-        is_recent && job.spec.labels.contains_key(crate::HOME_LABEL)
-    })
+    let is_recent = job.record.finished.is_some_and(|at| at.after(HOLD) > now);
+    is_recent && job.spec.labels.contains_key(crate::HOME_LABEL)
 }
 
 /// Tracks the failed group members retained in one namespace. Without them, the rest of a group
@@ -214,87 +234,21 @@ impl<'a> GroupFailures<'a> {
         let Some(group) = spec.group.as_ref().filter(|_| has_failed(job)) else {
             return false;
         };
-        let newest = state.jobs_named(&spec.namespace, &spec.name).next_back();
-        if newest.is_some_and(|other| other.id() != job.id() && other.spec.group == spec.group) {
+        let newest = state
+            .jobs_named(&spec.namespace, &spec.name, ..)
+            .next_back();
+        if newest.is_some_and(|other| other.id != job.id() && other.group == spec.group) {
             // The job was resubmitted.
             return false;
         }
-        let has_others = *self.has_others.entry(group).or_insert_with(|| {
-            let members = state.jobs_in_group(&spec.namespace, group.as_str());
-            members
-                .filter_map(|id| state.job(id))
-                .any(|other| !has_failed(other))
-        });
+        let has_others = *self
+            .has_others
+            .entry(group)
+            .or_insert_with(|| state.has_unfailed_member(&spec.namespace, group));
         let is_exempt = has_others
             && self.exempted < Self::EXEMPT_MAX
             && job.record.created.after(ADMINISTRATION_AGE_MIN) > now;
         self.exempted += usize::from(is_exempt);
         is_exempt
-    }
-}
-
-/// A namespace's finished jobs, excluding those that this command has removed or exempted.
-struct RemainingJobs<'a> {
-    all: &'a Footprints,
-    footprint: &'a Footprint,
-    excluded: BTreeSet<JobId>,
-    removed: BTreeSet<JobId>,
-    released: BTreeMap<&'a str, u32>,
-    bytes: u64,
-    by_size: Peekable<Rev<btree_set::Iter<'a, (u64, JobId)>>>,
-}
-
-impl<'a> RemainingJobs<'a> {
-    fn of(state: &'a State, footprint: &'a Footprint) -> Self {
-        Self {
-            all: &state.index.cluster.footprints,
-            footprint,
-            excluded: BTreeSet::new(),
-            removed: BTreeSet::new(),
-            released: BTreeMap::new(),
-            bytes: footprint.finished_bytes,
-            by_size: footprint.by_size.iter().rev().peekable(),
-        }
-    }
-
-    fn jobs(&self) -> usize {
-        self.footprint.finished.len() - self.excluded.len()
-    }
-
-    /// Returns the total size without the largest job. Otherwise one oversized job would evict all
-    /// others and then itself.
-    fn size(&mut self) -> u64 {
-        let excluded = &self.excluded;
-        while self
-            .by_size
-            .next_if(|(_, id)| excluded.contains(id))
-            .is_some()
-        {}
-        let largest = self.by_size.peek().map_or(0, |(size, _)| *size);
-        self.bytes.saturating_sub(largest)
-    }
-
-    /// Returns [`Self::size`] plus the same jobs in the leader's second copy of the state.
-    fn memory(&mut self) -> u64 {
-        self.size() + self.jobs().saturating_sub(1) as u64 * Footprints::COPY_OVERHEAD
-    }
-
-    /// Whether removing this job would make its name resolve to an older retained job.
-    fn shadows_older(&self, state: &State, job: &Job) -> bool {
-        let mut named = state
-            .jobs_named(&job.spec.namespace, &job.spec.name)
-            .map(Job::id);
-        named.next_back() == Some(job.id()) && named.any(|id| !self.removed.contains(&id))
-    }
-
-    fn exclude(&mut self, job: &'a Job) {
-        self.excluded.insert(job.id());
-        let mut freed = self.all.size(job.id());
-        for (sha, size) in Footprints::contents(&job.spec) {
-            let released = self.released.entry(sha).or_default();
-            *released += 1;
-            freed += size * u64::from(self.footprint.finished_files.get(sha) == Some(released));
-        }
-        self.bytes = self.bytes.saturating_sub(freed);
     }
 }

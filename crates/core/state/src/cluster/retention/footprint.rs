@@ -1,5 +1,5 @@
-//! Tracks the server memory used by each namespace's jobs. Updated by `apply`, and rebuilt from stored results after a
-//! load.
+//! Tracks the size of each namespace's resident jobs. Updated by `apply`, and rebuilt from stored results after a
+//! load. The queries on [`State`] add the cold jobs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -59,6 +59,8 @@ fn remove_reference(counts: &mut ReferenceCounts, sha: &str) -> bool {
 struct Size {
     /// Bytes of the job's spec and results.
     own: u64,
+    /// Bytes of the job's spec as it is stored.
+    spec: u64,
     /// Bytes of the job's files, which may be shared with other jobs.
     files: u64,
 }
@@ -83,8 +85,12 @@ fn stored_size(value: &impl Serialize) -> u64 {
 /// A spec is held in the store and again in the state. The estimate ignores the data format, so an
 /// upgrade neither unbalances the sums nor pushes a namespace over its retention limit.
 fn size_of_spec(spec: &JobSpec) -> u64 {
+    charge_for_spec(spec, stored_size(spec))
+}
+
+fn charge_for_spec(spec: &JobSpec, stored: u64) -> u64 {
     let variables = spec.env.len().saturating_sub(UNCHARGED_VARIABLES) as u64;
-    JOB_OVERHEAD + 2 * stored_size(spec) + variables * VARIABLE_OVERHEAD
+    JOB_OVERHEAD + 2 * stored + variables * VARIABLE_OVERHEAD
 }
 
 impl Footprints {
@@ -95,6 +101,17 @@ impl Footprints {
     /// Returns a job's size in bytes, excluding its files.
     pub fn size(&self, id: JobId) -> u64 {
         self.sizes.get(&id).map_or(0, |size| size.own)
+    }
+
+    /// Returns the stored size of a job's spec.
+    pub fn spec_bytes(&self, id: JobId) -> u64 {
+        self.sizes.get(&id).map_or(0, |size| size.spec)
+    }
+
+    /// Returns the memory that a job uses when its results and files are on disk. The store and
+    /// both copies of the state hold its `records`.
+    pub fn resident_memory(&self, id: JobId, records: u64) -> u64 {
+        self.size(id).min(JOB_OVERHEAD + 3 * records) + Self::COPY_OVERHEAD
     }
 
     /// Returns the distinct file digests that a spec references, with their sizes.
@@ -111,7 +128,7 @@ impl Footprints {
     /// Subtracts a job from the totals before it finishes or resumes. [`Footprints::count`] adds it back.
     pub fn uncount(&mut self, job: &Job) {
         let id = job.id();
-        let Size { own, files } = self.sizes.get(&id).copied().unwrap_or_default();
+        let Size { own, files, .. } = self.sizes.get(&id).copied().unwrap_or_default();
         let footprint = self.namespace(&job.spec.namespace);
         let Some(at) = job.record.finished else {
             footprint.active_bytes -= own;
@@ -130,7 +147,7 @@ impl Footprints {
 
     pub fn count(&mut self, job: &Job) {
         let id = job.id();
-        let Size { own, files } = self.sizes.get(&id).copied().unwrap_or_default();
+        let Size { own, files, .. } = self.sizes.get(&id).copied().unwrap_or_default();
         let footprint = self.namespace(&job.spec.namespace);
         let Some(at) = job.record.finished else {
             footprint.active_bytes += own;
@@ -151,10 +168,17 @@ impl Footprints {
     pub fn add_spec(&mut self, job: &Job) {
         let contents = Self::contents(&job.spec);
         let size = self.sizes.entry(job.id()).or_default();
-        size.own += size_of_spec(&job.spec);
+        size.spec = stored_size(&*job.spec);
+        size.own += charge_for_spec(&job.spec, size.spec);
         size.files = contents.values().sum();
         self.add_files(&job.spec);
         self.count(job);
+    }
+
+    /// Adds a job whose spec and results are known to have this size.
+    pub fn add_sized(&mut self, job: &Job, size: u64) {
+        self.sizes.entry(job.id()).or_default().own = size.saturating_sub(size_of_spec(&job.spec));
+        self.add_spec(job);
     }
 
     fn add_files(&mut self, spec: &JobSpec) {
@@ -219,13 +243,45 @@ impl Footprints {
 impl State {
     /// Returns the number of finished jobs in a namespace and their total size, including files.
     pub fn finished_job_usage(&self, namespace: &Name) -> (usize, Bytes) {
-        let footprint = self.index.cluster.footprints.by_namespace.get(namespace);
-        footprint.map_or((0, Bytes(0)), |f| {
-            (f.finished.len(), Bytes(f.finished_bytes))
-        })
+        let mut bytes = self.cold_job_bytes(namespace);
+        if let Some(resident) = self.resident_footprint(namespace) {
+            let files = resident.finished_files.keys().filter(|_| bytes > 0);
+            let shared: u64 = files
+                .filter_map(|sha| self.cold_file_size(sha, namespace))
+                .sum();
+            bytes += resident.finished_bytes.saturating_sub(shared);
+        }
+        (self.finished_job_count(namespace), Bytes(bytes))
     }
 
-    /// Returns the memory used by all active and finished jobs.
+    fn resident_footprint(&self, namespace: &Name) -> Option<&Footprint> {
+        self.index.cluster.footprints.by_namespace.get(namespace)
+    }
+
+    pub(crate) fn finished_job_count(&self, namespace: &Name) -> usize {
+        let cold = usize::try_from(self.cold_job_count(Some(namespace))).unwrap_or(usize::MAX);
+        let resident = self.resident_footprint(namespace);
+        cold.saturating_add(resident.map_or(0, |it| it.finished.len()))
+    }
+
+    /// Returns a namespace's finished jobs with their finish times, earliest first.
+    pub(crate) fn jobs_by_finish<'a>(
+        &'a self,
+        namespace: &Name,
+    ) -> impl Iterator<Item = (TimeMs, JobId)> + use<'a> {
+        let resident = self.resident_footprint(namespace).into_iter();
+        let resident = resident.flat_map(|it| &it.finished).copied();
+        prism_cold::merge_sorted(resident, self.cold_jobs_by_finish(namespace))
+    }
+
+    /// Returns the number of finished jobs in a namespace that reference this file.
+    pub(super) fn finished_file_users(&self, namespace: &Name, sha256: &str) -> u64 {
+        let resident = self.resident_footprint(namespace);
+        let resident = resident.and_then(|it| it.finished_files.get(sha256).copied());
+        u64::from(resident.unwrap_or(0)) + self.cold_file_users(sha256, Some(namespace))
+    }
+
+    /// Returns the size of the jobs in memory, active or finished.
     pub fn footprint(&self) -> Bytes {
         let all = self.index.cluster.footprints.by_namespace.values();
         Bytes(all.map(|f| f.finished_bytes + f.active_bytes).sum())
@@ -240,11 +296,13 @@ impl State {
     pub fn has_blob(&self, namespace: &Name, sha256: &str) -> bool {
         let footprint = self.index.cluster.footprints.by_namespace.get(namespace);
         footprint.is_some_and(|f| f.files.contains_key(sha256))
+            || self.cold_file_users(sha256, Some(namespace)) > 0
     }
 
     /// Returns the number of jobs in all namespaces that reference this file.
-    pub(crate) fn blob_users(&self, sha256: &str) -> u32 {
+    pub(crate) fn blob_users(&self, sha256: &str) -> u64 {
         let all = self.index.cluster.footprints.by_namespace.values();
-        all.filter_map(|f| f.files.get(sha256)).sum()
+        let resident: u32 = all.filter_map(|f| f.files.get(sha256)).sum();
+        u64::from(resident) + self.cold_file_users(sha256, None)
     }
 }

@@ -1,9 +1,11 @@
 //! Retention of finished work: policies, memory accounting and tombstones.
 
 mod footprint;
+mod remaining;
 mod removed;
 mod rule;
 
-pub(crate) use footprint::{Footprint, Footprints};
+pub(crate) use footprint::Footprints;
+pub(crate) use remaining::RemainingJobs;
 pub use removed::{RemovedKind, RemovedRecord};
 pub use rule::{Limits, Retention, RetentionRecord};

@@ -1,11 +1,11 @@
 //! Substitutes a sweep's best values into a dependent job. This happens once, when the job is unblocked, so all its
 //! tasks get the same values.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use prism_spec::{BeamRow, BestRef, JobSpec, after_target};
-use prism_types::{JobId, Reason, Rejection};
+use prism_types::{JobId, Name, Reason, Rejection};
 
 use super::settle;
 use crate::decide::draft::ChangeBuilder;
@@ -18,14 +18,19 @@ fn resolve_sweep<'a>(
     job: JobId,
     reference: &BestRef,
 ) -> Option<&'a Job> {
-    let record = state.jobs.get(&job).map(Job::record);
-    let is_dependency = |id: JobId| {
-        record.is_some_and(|r| r.after.contains(&id) || r.waiting_for.contains(&id))
-            || runs_after(spec, &id.to_string())
-    };
-    let awaited = state
-        .jobs_named(&spec.namespace, &reference.sweep.parse().ok()?)
-        .rfind(|sweep| is_dependency(sweep.id()));
+    let record = state.job(job).map(Job::record);
+    let name: Name = reference.sweep.parse().ok()?;
+    let listed = record
+        .into_iter()
+        .flat_map(|it| it.after.iter().chain(&it.waiting_for));
+    let by_id = spec.after.iter().filter_map(|after| {
+        let id: JobId = after_target(after).parse().ok()?;
+        (id.to_string() == after_target(after)).then_some(id)
+    });
+    let awaited = BTreeSet::from_iter(listed.copied().chain(by_id))
+        .into_iter()
+        .filter_map(|id| state.job(id))
+        .rfind(|sweep| sweep.spec.namespace == spec.namespace && sweep.spec.name == name);
     awaited.or_else(|| state.job_in(&spec.namespace, &reference.sweep))
 }
 

@@ -6,7 +6,7 @@ use prism_spec::{AfterCondition, JobSpec};
 use prism_types::{JobId, JobState, LEASE_WAIT, Reason, Rejection, TaskState, TimeMs};
 
 use super::job_draft::JobDraft;
-use super::{cancel_tasks, settle, single, submit};
+use super::{any_dependencies, cancel_tasks, settle, single, submit};
 use crate::decide::draft::ChangeBuilder;
 use crate::jobs::job::aggregate_task_index;
 use crate::{Action, Change, EarlyFinish, Job, JobChange, RemovedKind, Reply, State, Subject};
@@ -65,11 +65,8 @@ pub(crate) fn cancel_users_of(
     matches_key: impl Fn(&str) -> bool,
     fate: &str,
 ) {
-    for job in d
-        .state
-        .jobs()
-        .filter(|job| !job.record.state.is_final() && job.record.cancel.is_none())
-    {
+    let state = d.state;
+    for job in state.active_jobs().filter(|it| it.record.cancel.is_none()) {
         if let Some(name) = managed_volume(job, &matches_key) {
             let why = format!("its volume {name} {fate}");
             settle::cancel(d, job.id(), Reason::Cancelled, why);
@@ -147,13 +144,8 @@ pub(crate) fn retry(
         submit::active_predecessors(d.state, &stored.spec)
             .filter(|other| !dependents.contains(other)),
     );
-    let any_dependencies =
-        submit::named_by_any(d.state, stored).filter(|other| !other.record.state.is_final());
-    waiting_for.extend(
-        any_dependencies
-            .map(Job::id)
-            .filter(|other| !dependents.contains(other)),
-    );
+    let any = any_dependencies::active(d.state, stored);
+    waiting_for.extend(any.filter(|other| !dependents.contains(other)));
     crate::access::decide::namespace::admit_job(d.state, new_spec.unwrap_or(&stored.spec))?;
     let aggregate = aggregate_task_index(&stored.spec);
     check_retryable(stored, aggregate)?;
@@ -197,7 +189,7 @@ pub(crate) fn block_dependents(
     let later = state.jobs.range(id..).map(|(_, job)| job);
     for job in later.filter(|job| !job.record.state.is_final() && job.record.started.is_none()) {
         let follows = job.record.condition_on(id) == AfterCondition::SomeCompleted
-            || submit::named_by_any(state, job).any(|other| other.id() == id);
+            || (state.job(id)).is_some_and(|it| any_dependencies::refers_to(state, job, it));
         if follows
             && transitive_dependents(state, job.id()).is_disjoint(dependencies)
             && let Some(follower) = d.job(job.id())
@@ -329,7 +321,8 @@ fn transitive_dependents(state: &State, id: JobId) -> BTreeSet<JobId> {
     let (mut found, mut todo) = (BTreeSet::from([id]), vec![id]);
     while let Some(id) = todo.pop() {
         let dependents = state.index.jobs.dependents.get(&id).into_iter().flatten();
-        todo.extend(dependents.copied().filter(|other| found.insert(*other)));
+        let dependents = dependents.copied().chain(state.cold_dependents(id));
+        todo.extend(dependents.filter(|other| found.insert(*other)));
     }
     found
 }
@@ -352,7 +345,7 @@ pub(crate) fn pending_dependencies(
 ) -> Result<BTreeSet<JobId>, Rejection> {
     let mut waiting = BTreeSet::new();
     for dep in &job.record.after {
-        let state = d.state.jobs.get(dep).map(|j| j.record.state);
+        let state = d.state.job(*dep).map(|j| j.record.state);
         match state {
             None if may_have_failed(d.state, job, *dep) => {
                 return Err(Rejection::new(

@@ -1,5 +1,6 @@
 //! Decides the commands on jobs.
 
+pub(crate) mod any_dependencies;
 pub(crate) mod assign;
 mod attempts;
 mod best_of;

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use prism_types::{JobId, NodeNo, Reason, Rejection};
+use prism_types::{JobId, Reason, Rejection};
 
-use super::submit;
+use super::any_dependencies::ActiveDependencies;
 use crate::cluster::retention::Footprints;
 use crate::decide::draft::ChangeBuilder;
 use crate::{
@@ -14,6 +14,10 @@ use crate::{
 
 /// A command stops removing jobs after this many keys, to keep commits short.
 pub(crate) const BATCH_KEYS_MAX: u64 = 20_000;
+
+/// The usual number of cold keys of a job. Resident jobs are charged too, so that a batch does not
+/// depend on which jobs have cooled.
+const COLD_KEYS: u64 = 8;
 
 pub(crate) fn on_request(d: &mut ChangeBuilder<'_>, id: JobId) -> Result<Reply, Rejection> {
     let job = d.require_job(id)?;
@@ -25,7 +29,7 @@ pub(crate) fn on_request(d: &mut ChangeBuilder<'_>, id: JobId) -> Result<Reply, 
             job.record.state
         ));
     }
-    if let Some(other) = active_dependencies(d.state).get(&id) {
+    if let Some(other) = ActiveDependencies::of(d.state).dependent_of(job) {
         return reject(format!(
             "job {} ({}) depends on {name} and is still active; wait for it, or cancel it",
             other.spec.name,
@@ -36,18 +40,6 @@ pub(crate) fn on_request(d: &mut ChangeBuilder<'_>, id: JobId) -> Result<Reply, 
     let why = d.by_caller();
     with_tombstone(d, job, why);
     Ok(Reply::Ok)
-}
-
-/// Maps each job that an active job depends on to one such dependent.
-pub(crate) fn active_dependencies(state: &State) -> BTreeMap<JobId, &Job> {
-    let mut found = BTreeMap::new();
-    let dependents = state.jobs.values().filter(|job| !job.spec.after.is_empty());
-    for job in dependents.filter(|job| !job.record.state.is_final()) {
-        let any = submit::named_by_any(state, job).map(Job::id);
-        let dependencies = job.record.after.iter().copied().chain(any);
-        found.extend(dependencies.map(|id| (id, job)));
-    }
-    found
 }
 
 /// Removes a job and records an event and a tombstone. Returns the number of changed keys.
@@ -75,8 +67,11 @@ pub(crate) fn without_tombstone(d: &mut ChangeBuilder<'_>, job: &Job) -> u64 {
         beams: beams.map(Iterator::collect),
         attempts: job.attempts.keys().copied().collect(),
     };
-    let ran_on: BTreeSet<NodeNo> = job.cells(0).filter_map(|(_, cell)| cell.node()).collect();
-    let mut nodes = Vec::from_iter(ran_on.into_iter().filter_map(|no| d.state.node_id(no)));
+    let mut nodes = Vec::from_iter(
+        job.ran_on()
+            .into_iter()
+            .filter_map(|no| d.state.node_id(no)),
+    );
     // The servers keep the logs and outputs of tasks that ran on borrowed nodes.
     if !job.spec().attached.offload.pools.is_empty() {
         nodes.retain(|node| d.state.server(*node).is_none());
@@ -88,14 +83,14 @@ pub(crate) fn without_tombstone(d: &mut ChangeBuilder<'_>, job: &Job) -> u64 {
             .into_iter()
             .map(|node| Action::RemoveLogs { node, id }),
     );
-    let keys = stored.key_count();
+    let keys = stored.key_count() + COLD_KEYS;
     d.push(JobChange::Removed(stored));
     keys
 }
 
 /// Returns changes that delete the blobs that no job or schedule references after `changes`.
 pub(crate) fn unused_files(state: &State, changes: &[Change]) -> Vec<Change> {
-    let (mut released, mut referenced) = (BTreeMap::<&str, u32>::new(), BTreeSet::new());
+    let (mut released, mut referenced) = (BTreeMap::<&str, u64>::new(), BTreeSet::new());
     for change in changes {
         let old = match change {
             Change::Job(JobChange::Removed(job)) => state.job(job.id).map(|job| &job.spec),

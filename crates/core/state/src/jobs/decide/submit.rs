@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use prism_spec::{AfterCondition, JobSpec};
-use prism_types::{JobId, JobNotes, JobState, Reason, Rejection};
+use prism_types::{JobId, JobNotes, JobState, Name, Reason, Rejection};
 
 use super::{best_of, group, settle};
 use crate::decide::draft::ChangeBuilder;
@@ -44,7 +44,7 @@ pub(crate) fn submit_behind(
     let mut waiting_for = after.unmet(state);
     let failed_dependency = waiting_for
         .iter()
-        .filter_map(|id| state.jobs.get(id))
+        .filter_map(|id| state.job(*id))
         .find(|job| job.record.state.is_final());
     waiting_for.extend(active_predecessors(d.state, &s.spec));
     waiting_for.extend(ahead);
@@ -107,11 +107,12 @@ pub(crate) fn active_predecessors<'a>(
     state: &'a State,
     spec: &'a JobSpec,
 ) -> impl Iterator<Item = JobId> + 'a {
-    let named = spec
-        .single_instance
-        .then(|| state.jobs_named(&spec.namespace, &spec.name));
-    let active = named.into_iter().flatten().rev().take(PREDECESSORS_MAX);
-    let active = active.filter(|job| job.spec.single_instance && !job.record.state.is_final());
+    let active = (spec.single_instance)
+        .then(|| state.newest_active(&spec.namespace, &spec.name, PREDECESSORS_MAX));
+    let active = active
+        .into_iter()
+        .flatten()
+        .filter(|job| job.spec.single_instance);
     active.map(Job::id)
 }
 
@@ -140,7 +141,7 @@ fn add_cancelled(d: &mut ChangeBuilder<'_>, s: &Submission, record: JobRecord, d
 }
 
 fn check(state: &State, s: &Submission) -> Result<(), Rejection> {
-    if state.jobs.contains_key(&s.id) {
+    if state.job(s.id).is_some() {
         return Err(Rejection::new(
             Reason::Conflict,
             format!("job {} already exists", s.id),
@@ -232,7 +233,7 @@ impl JobDependencies {
     fn unmet(&self, state: &State) -> BTreeSet<JobId> {
         let mut unmet = BTreeSet::new();
         for (condition, ids) in self.by_condition() {
-            let jobs = ids.iter().filter_map(|id| state.jobs.get(id));
+            let jobs = ids.iter().filter_map(|id| state.job(*id));
             unmet.extend(
                 jobs.filter(|job| !condition.accepts(job.record.state))
                     .map(Job::id),
@@ -248,52 +249,22 @@ impl JobDependencies {
         let is_awaited = |id: JobId| self.by_condition().iter().any(|(_, ids)| ids.contains(&id));
         let selected = |job: &Job| {
             let others = state
-                .jobs_named(&job.spec.namespace, &job.spec.name)
-                .rev()
-                .take(SAME_NAME_SCAN_MAX)
-                .filter(|other| !other.record.state.is_final() && !is_awaited(other.id()));
+                .newest_active(&job.spec.namespace, &job.spec.name, SAME_NAME_SCAN_MAX)
+                .into_iter()
+                .filter(|other| !is_awaited(other.id()));
             SelectedJob {
                 name: job.spec.name.clone(),
                 id: job.id(),
                 other_active: u32::try_from(others.count()).unwrap_or(u32::MAX),
             }
         };
-        let named = self.by_name.iter().filter_map(|id| state.jobs.get(id));
+        let named = self.by_name.iter().filter_map(|id| state.job(*id));
         ResolvedAfter {
             // The stricter condition applies to a job that is listed twice.
             partial: self.partial.difference(&self.needed).copied().collect(),
             names: named.map(selected).collect(),
         }
     }
-}
-
-/// The jobs that a job's `any:` entries referred to at submission, if they still exist. Excludes later jobs.
-pub(crate) fn named_by_any<'a>(state: &'a State, job: &'a Job) -> impl Iterator<Item = &'a Job> {
-    let spec = &*job.spec;
-    let is_earlier = move |other: &&Job| other.id() < job.id();
-    let texts = spec
-        .after
-        .iter()
-        .map(|entry| AfterCondition::split(entry))
-        .filter(|(condition, _)| *condition == AfterCondition::Finished);
-    texts.flat_map(move |(_, text)| {
-        let by_id = text.parse().ok().and_then(|id| state.jobs.get(&id));
-        let by_name = || {
-            let named = state.jobs_named(&spec.namespace, &text.parse().ok()?);
-            named.rev().find(is_earlier)
-        };
-        let matched = by_id.or_else(by_name).filter(|matched| {
-            let group = matched.spec.group.as_ref().map(|group| group.as_str());
-            matched.spec.namespace == spec.namespace && spec.waits_for_job_named(text, group)
-        });
-        let group = state.jobs_in_group(&spec.namespace, text);
-        let group = group
-            .filter_map(|id| state.jobs.get(&id))
-            .filter(is_earlier);
-        matched.into_iter().chain(
-            group.filter(move |other| !spec.has_group_and_name(text, other.spec.name.as_str())),
-        )
-    })
 }
 
 /// Resolves `after:` within the job's namespace. An entry is an ID, the latest job with a name, or
@@ -317,14 +288,17 @@ fn resolve(state: &State, spec: &JobSpec) -> Result<JobDependencies, Rejection> 
                 after.by_name.insert(job.id());
             }
         }
-        ids.extend(
-            group::group_dependencies(state, spec, text)
-                .into_iter()
-                .take(AFTER_MAX + 1),
-        );
-        let mut group = state.jobs_in_group(&spec.namespace, text);
-        if job.is_none() && group.next().is_none() {
-            let known = state.job_names_in(&spec.namespace);
+        let group = (text.parse::<Name>().ok()).filter(|it| {
+            state
+                .jobs_in_group(&spec.namespace, it, ..)
+                .next()
+                .is_some()
+        });
+        if let Some(group) = &group {
+            let members = group::group_dependencies(state, spec, group);
+            ids.extend(members.into_iter().take(AFTER_MAX + 1));
+        }
+        if job.is_none() && group.is_none() {
             let removed = state.find_removed("job", text, &Visibility::of(&spec.namespace));
             let unknown = || match state.removed_of_group(&spec.namespace, text) {
                 Some(last) => Rejection::new(
@@ -334,7 +308,13 @@ fn resolve(state: &State, spec: &JobSpec) -> Result<JobDependencies, Rejection> 
                         last.rejection().message
                     ),
                 ),
-                None => not_found("job or group", text, known),
+                None => {
+                    let newest = state.newest_jobs(&Visibility::of(&spec.namespace));
+                    let names = newest
+                        .iter()
+                        .flat_map(|it| it.group.iter().chain([&it.name]));
+                    not_found("job or group", text, names.map(Name::as_str))
+                }
             };
             let why = removed.map_or_else(unknown, RemovedRecord::rejection);
             return Err(Rejection {

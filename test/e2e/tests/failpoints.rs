@@ -9,6 +9,7 @@ mod image;
 mod plan;
 mod report;
 mod sample;
+mod shards;
 mod work;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -28,7 +29,7 @@ fn cases() -> Vec<Case> {
     let only = std::env::var("PRISM_FAILPOINTS_ONLY").unwrap_or_default();
     let all = prism_e2e::is_long() || !only.is_empty();
     let mut cases = Vec::new();
-    for (n, point) in prism_failpoints::POINTS.iter().enumerate() {
+    for (n, point) in plan::points().enumerate() {
         for (m, action) in Action::ALL.into_iter().enumerate() {
             let case = Case { point, action };
             if (all || m == n % Action::ALL.len()) && case.fault().contains(&only) {

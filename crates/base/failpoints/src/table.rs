@@ -85,6 +85,19 @@ pub const POINTS: &[Point] = &[
     daemon("raft.snapshot.before_sync", "the new snapshot is synced"),
     daemon("raft.snapshot.before_rename", "the new snapshot is renamed into place"),
     daemon("raft.snapshot.after", "the directory entry of the snapshot is synced"),
+    // crates/store/raft/src/rebuild
+    daemon("raft.rebuild.before_write", "the marker of a rebuild is written to a temporary path"),
+    daemon("raft.rebuild.before_sync", "the marker of a rebuild is synced"),
+    daemon("raft.rebuild.before_rename", "the marker of a rebuild is renamed into place"),
+    daemon("raft.rebuild.after", "the directory entry of the marker is synced"),
+    daemon("raft.rebuild.before_move", "a file of a damaged store is moved aside"),
+    daemon("raft.rebuild.before_finish", "the emptied store is marked ready for the leader's state"),
+    // crates/store/disk
+    daemon("database.before_create", "the database of disk keys is created"),
+    daemon("database.before_write", "disk keys are written to the database"),
+    daemon("database.before_commit", "written disk keys are committed and synced"),
+    daemon("database.after_commit", "disk keys are synced but still in memory"),
+    daemon("database.before_remove", "a database that no snapshot names is removed"),
     // crates/store/raft/src/log
     daemon("raft.log.before_write", "entries are written"),
     daemon("raft.log.before_sync", "written entries are synced"),
@@ -121,6 +134,10 @@ pub const POINTS: &[Point] = &[
     daemon("worker.record.after_rename", "the record of a snapshot is renamed into place but not yet reported"),
     daemon("worker.ack.before_forget", "the supervisor is told to discard committed results"),
     daemon("worker.ack.after_forget", "the supervisor is told to discard committed results"),
+    // crates/agents/agent-files
+    daemon("blobs.shard.before_make", "the shards of a namespace's agent data are created"),
+    daemon("blobs.shard.before_move", "an object of agent data is renamed into its shard"),
+    daemon("blobs.shard.before_sync", "the shards that received objects are synced"),
     // crates/images/image
     daemon("image.store.before_make", "the directories of images are created"),
     daemon("image.layer.before_unpack", "a layer is unpacked to a temporary path"),

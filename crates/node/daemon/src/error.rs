@@ -190,7 +190,7 @@ impl NodeError {
             Self::Directory(..) | Self::Worker(WorkerError::Directory(..)) => Fault::DataDir,
             Self::Store(e) => match e {
                 OpenError::Io { .. } => Fault::DataDir,
-                OpenError::Corrupt { .. } => Fault::DataDamaged,
+                OpenError::Corrupt { .. } | OpenError::Database { .. } => Fault::DataDamaged,
                 OpenError::Newer { .. } | OpenError::WrongServer { .. } => Fault::DataForeign,
                 OpenError::Locked { .. } => Fault::DataInUse,
                 _ => return Reason::Internal.as_code(),
@@ -220,6 +220,7 @@ impl NodeError {
                 prism_etcd::OpenError::Newer { .. } | prism_etcd::OpenError::Foreign { .. } => {
                     Fault::DataForeign
                 }
+                prism_etcd::OpenError::Database(_) => Fault::DataDir,
                 _ => Fault::Etcd,
             },
             Self::StoreMismatch(_) | Self::ForeignState(_) => Fault::DataForeign,
@@ -256,7 +257,7 @@ impl NodeError {
             | Self::Etcd(prism_etcd::OpenError::Newer { .. }) => {
                 "start the version of prismd that wrote it, or a newer one"
             }
-            Self::Store(OpenError::Io { .. }) => {
+            Self::Store(OpenError::Io { .. }) | Self::Etcd(prism_etcd::OpenError::Database(_)) => {
                 "check that the disk is mounted, is writable by this user and has free space"
             }
             Self::Store(OpenError::Locked { .. }) | Self::InUse(..) => {

@@ -50,6 +50,7 @@ mod servers;
 mod services;
 mod session;
 mod store_backend;
+mod store_damage;
 mod timeouts;
 mod unused_cluster;
 mod upgrade_check;

@@ -1,5 +1,6 @@
 //! The operations that a node needs from Raft or etcd beyond the store interface.
 
+use std::num::NonZeroUsize;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,6 +20,8 @@ use crate::on_etcd::{EtcdBackend, EtcdElection, load_marker};
 use crate::peer_dialer::PeerDialer;
 use crate::{NodeConfig, removed_server, servers};
 
+/// For tests: the size of a flush in bytes, with which the history and the log shrink too.
+const FLUSH_BYTES_VARIABLE: &str = "PRISM_TEST_FLUSH_BYTES";
 /// Delay between attempts to acquire leadership with Raft.
 const RAFT_RETRY_DELAY: Duration = Duration::from_millis(20);
 /// Delay between attempts to acquire leadership with etcd, whose outages may last longer.
@@ -127,6 +130,11 @@ impl StoreBackend {
             settings.election_timeout_ms = timeout.0;
         }
         settings.bootstrap = bootstrap;
+        settings.on_damage = crate::store_damage::restart_or_exit;
+        let flush_bytes = std::env::var(FLUSH_BYTES_VARIABLE).ok();
+        if let Some(bytes) = flush_bytes.and_then(|text| text.parse::<NonZeroUsize>().ok()) {
+            settings.scale_down(bytes.get());
+        }
         settings.dial = Some(Arc::new(peer_dialer.clone()));
         // Opening the store locks it, so a second daemon on this data directory fails before it changes
         // anything.
@@ -201,7 +209,9 @@ impl StoreBackend {
     /// Whether the store shows a multi-server cluster, in which this server needs a cluster identity.
     pub(crate) fn has_other_servers(&self) -> bool {
         match self {
-            Self::Raft(store) => store.raft_status().borrow().servers.len() > 1,
+            Self::Raft(store) => {
+                store.is_rebuilding() || store.raft_status().borrow().servers.len() > 1
+            }
             Self::Etcd(etcd) => !etcd.servers().is_empty(),
         }
     }

@@ -19,6 +19,7 @@ use tokio::sync::watch;
 use crate::RaftStore;
 use crate::peers::{Progress, RaftStatus, Server};
 use crate::raft::{Raft, Types};
+use crate::rebuild::Rebuild;
 
 /// Timeout of a membership change. A change that times out may still take effect.
 const MEMBERSHIP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -95,6 +96,7 @@ pub(crate) fn is_only_server(raft: &Raft, me: u64) -> bool {
 pub(crate) fn watch_status(
     raft: &Raft,
     leader_contact: Arc<LeaderContact>,
+    rebuild: Arc<Rebuild>,
 ) -> (
     watch::Receiver<RaftStatus>,
     impl Future<Output = ()> + Send + 'static,
@@ -112,10 +114,12 @@ pub(crate) fn watch_status(
             }
             // The last remaining server still needs timers to elect itself.
             let needs_timers = current.with_leaving().count() > 1 || !current.leading;
+            // An old membership in the log of a server that is rebuilt may make it the only voter.
+            let may_elect = needs_timers && !rebuild.is_active();
             // Each call wakes Raft's core, and a follower's metrics change with every append.
-            if has_timers.replace(needs_timers) != Some(needs_timers) {
+            if has_timers.replace((needs_timers, may_elect)) != Some((needs_timers, may_elect)) {
                 raft.runtime_config().tick(needs_timers);
-                raft.runtime_config().elect(needs_timers);
+                raft.runtime_config().elect(may_elect);
             }
             sender.send_if_modified(|published| {
                 let changed = *published != current;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use prism_store::HistoryLimits;
 
-use crate::Dial;
+use crate::{Dial, DiskLimits, StoreDamage};
 
 /// Settings for opening a Raft store.
 #[derive(Clone, Debug)]
@@ -21,6 +21,11 @@ pub struct Config {
     pub dial: Option<Arc<dyn Dial>>,
     /// How much history is available to reads and watches.
     pub window: HistoryLimits,
+    /// Limits on the memory that disk keys use.
+    pub disk_limits: DiskLimits,
+    /// Called when the running store finds its database damaged, and can read it no more. By
+    /// default, this exits the process.
+    pub on_damage: fn(&StoreDamage),
     /// The store takes a snapshot and purges the log once the log exceeds both this many bytes and
     /// twice the size of the last snapshot.
     pub log_bytes: u64,
@@ -40,9 +45,19 @@ impl Config {
             bootstrap: true,
             dial: None,
             window: HistoryLimits::default(),
+            disk_limits: DiskLimits::default(),
+            on_damage: |damage| damage.exit(),
             log_bytes: 64 * 1024 * 1024,
             segment_bytes: 16 * 1024 * 1024,
         }
+    }
+
+    /// Scales the store down to flushes of `flush_bytes`, so that a short test gets a database and snapshots.
+    pub fn scale_down(&mut self, flush_bytes: usize) {
+        self.disk_limits.flush_bytes = flush_bytes;
+        self.window.bytes = self.window.bytes.min(flush_bytes.saturating_mul(16));
+        self.log_bytes = self.log_bytes.min((flush_bytes as u64).saturating_mul(16));
+        self.segment_bytes = self.segment_bytes.min(self.log_bytes / 4);
     }
 
     /// Caps the sizes for a small disk: a segment at 1/16 of the disk and the log at 1/4.

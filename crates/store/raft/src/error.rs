@@ -3,6 +3,8 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use prism_store_disk::DatabaseFault;
+
 /// Why the store could not be opened. The attempt changed nothing on disk, except that a torn write
 /// may have been truncated.
 #[derive(Debug, thiserror::Error)]
@@ -30,6 +32,17 @@ pub enum OpenError {
         /// The byte offset of the corruption.
         offset: u64,
         /// A description of the corruption.
+        why: String,
+    },
+    /// The database of disk keys is missing, corrupt or not the one that the snapshot names.
+    #[error(
+        "{} is damaged: {why}; the store was not opened; restore the cluster from a backup",
+        path.display()
+    )]
+    Database {
+        /// The file.
+        path: PathBuf,
+        /// The finding.
         why: String,
     },
     /// The directory was written by a newer version.
@@ -71,6 +84,20 @@ pub enum OpenError {
         /// The error from Raft.
         why: String,
     },
+}
+
+impl From<DatabaseFault> for OpenError {
+    fn from(fault: DatabaseFault) -> Self {
+        match fault {
+            DatabaseFault::Damaged { path, why } => Self::Database { path, why },
+            DatabaseFault::Unwritable { path, source } => {
+                Self::io("write", &path)(io::Error::new(source.kind(), source))
+            }
+            DatabaseFault::Closed => {
+                Self::io("use", Path::new("the database"))(io::Error::other(fault))
+            }
+        }
+    }
 }
 
 impl OpenError {

@@ -12,4 +12,5 @@ pub use crate::machine::StateMachine;
 pub use crate::messages::{AppendReply, Candidacy};
 pub use crate::raft::{Entry, LeaderId, LogId, Payload, Reply, Types, Vote};
 pub use crate::snapshot::{Builder, SnapshotFile};
-pub use crate::store::{OpenedStorage, open_with};
+pub use crate::storage::OpenedStorage;
+pub use crate::store::open_with;

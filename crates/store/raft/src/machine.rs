@@ -10,16 +10,18 @@ use openraft::{EntryPayload, OptionalSend};
 use prism_store::{HistoryLimits, SharedTable};
 
 use crate::command::{ApplyResponse, Command};
+use crate::database::DatabaseHooks;
 use crate::log::Log;
 use crate::raft::{LogId, Membership, SnapshotMeta, Types};
 use crate::revert_guard::TermStarts;
-use crate::snapshot::{Builder, SnapshotFile, Snapshots};
+use crate::snapshot::{Builder, PinnedState, SnapshotFile, Snapshots};
 
 /// The store's state and the last applied log entry.
 pub struct StateMachine {
     pub(crate) table: Arc<SharedTable>,
     pub(crate) log: Log,
     pub(crate) snapshots: Arc<Snapshots>,
+    pub(crate) hooks: Arc<DatabaseHooks>,
     pub(crate) term_starts: Arc<TermStarts>,
     pub(crate) window: HistoryLimits,
     pub(crate) applied: Option<LogId>,
@@ -40,9 +42,22 @@ impl StateMachine {
         })
     }
 
-    fn builder(&self) -> Builder {
-        let pin = self.table.pin();
-        Builder::new(&self.snapshots, pin, self.applied, self.membership.clone())
+    pub(crate) fn pin(&self) -> PinnedState {
+        PinnedState::new(self.table.pin(), self.applied, self.membership.clone())
+    }
+
+    pub(crate) fn set_membership(&mut self, membership: Membership) {
+        self.hooks.set_membership(&membership);
+        self.membership = membership;
+    }
+
+    async fn make_room(&self) {
+        let tiered = &self.snapshots.tiered;
+        tiered.make_room().await;
+        if tiered.is_behind() {
+            // A follower keeps receiving entries. They wait on disk instead of in memory.
+            self.log.applied(u64::MAX);
+        }
     }
 }
 
@@ -64,7 +79,7 @@ impl RaftStateMachine<Types> for StateMachine {
                 EntryPayload::Blank => ApplyResponse::None,
                 EntryPayload::Normal(proposal) => self.run(&proposal.0),
                 EntryPayload::Membership(membership) => {
-                    self.membership = Membership::new(Some(entry.log_id), membership.clone());
+                    self.set_membership(Membership::new(Some(entry.log_id), membership.clone()));
                     ApplyResponse::None
                 }
             };
@@ -75,6 +90,7 @@ impl RaftStateMachine<Types> for StateMachine {
             if let Some(responder) = responder {
                 responder.send(response);
             }
+            self.make_room().await;
         }
         if let Some(applied) = self.applied {
             self.log.applied(applied.index);
@@ -83,7 +99,10 @@ impl RaftStateMachine<Types> for StateMachine {
     }
 
     async fn get_snapshot_builder(&mut self) -> Builder {
-        self.builder()
+        Builder {
+            snapshots: Arc::clone(&self.snapshots),
+            state: Arc::new(self.pin()),
+        }
     }
 
     async fn install_snapshot(
@@ -92,18 +111,17 @@ impl RaftStateMachine<Types> for StateMachine {
         snapshot: SnapshotFile,
     ) -> Result<(), io::Error> {
         let (snapshots, window) = (Arc::clone(&self.snapshots), self.window);
-        let loaded = prism_spawn::blocking(move || snapshots.install(&snapshot.0, window))
+        let installed = prism_spawn::blocking(move || snapshots.install(&snapshot.path, window))
             .await
             .map_err(io::Error::other)??;
-        self.applied = loaded.last;
-        self.membership = loaded.membership;
-        self.table.update(|table| *table = loaded.table);
+        self.applied = installed.last_log_id;
+        self.set_membership(installed.last_membership);
         Ok(())
     }
 
     async fn get_current_snapshot(
         &mut self,
     ) -> Result<Option<SnapshotOf<Types, SnapshotFile>>, io::Error> {
-        Ok(self.snapshots.current())
+        Ok(self.snapshots.current(|| self.pin()))
     }
 }

@@ -18,7 +18,6 @@ use openraft::raft::{
 use openraft::{BasicNode, OptionalSend};
 use prism_background::ConditionSet;
 use prism_types::ConditionKind;
-use tokio::io::AsyncReadExt;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::exchange::{self, Hello, RaftRequest, RaftResponse, SnapshotChunk, VERSION};
@@ -34,12 +33,10 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// closed. It exceeds the heartbeat timeout, so that a late heartbeat response does not close the
 /// stream.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long a peer may take to install a snapshot.
+/// How long a peer may take to install a snapshot, extended by one second per MiB.
 const INSTALL_TIMEOUT: Duration = Duration::from_secs(300);
 /// Maximum bytes of entries in one message.
 const ENTRY_BYTES_MAX: usize = prism_store::MAX_BATCH_BYTES;
-/// Size of a snapshot chunk.
-const SNAPSHOT_CHUNK_BYTES: u64 = 1 << 20;
 
 /// Creates the clients for other servers.
 #[derive(Clone, Debug)]
@@ -193,7 +190,9 @@ impl PeerClient {
         let (responder, receiver) = oneshot::channel();
         let message = exchange::encode(request)?;
         let timeout = match request {
-            RaftRequest::Snapshot(chunk) if chunk.last => INSTALL_TIMEOUT,
+            RaftRequest::Snapshot(chunk) if chunk.last => {
+                INSTALL_TIMEOUT + Duration::from_secs(chunk.offset >> 20)
+            }
             _ => response_timeout(message.len()),
         };
         let call = Call {
@@ -237,18 +236,30 @@ impl PeerClient {
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
         let send_error =
             |why: io::Error| StreamingError::Unreachable(Unreachable::from_string(why));
+        // A leader that was deposed may have applied its successor's entries since.
+        let is_own = meta
+            .last_log_id
+            .is_none_or(|it| it.leader_id <= vote.leader_id);
+        let Some(state) = file.state.filter(|_| is_own) else {
+            return Err(send_error(io::Error::other(
+                "this server is not the leader",
+            )));
+        };
         for probe in self.network.guard.history_probes(vote) {
             let request = RaftRequest::Append(probe);
             self.send(&request).await.map_err(send_error)?;
         }
-        let mut file = tokio::fs::File::open(&file.0).await.map_err(send_error)?;
-        let size = file.metadata().await.map_err(send_error)?.len();
+        let (mut chunks, mut writer) = state.into_chunks();
         let mut offset = 0;
         loop {
-            let mut bytes = Vec::new();
-            let mut part = (&mut file).take(SNAPSHOT_CHUNK_BYTES);
-            let count = part.read_to_end(&mut bytes).await.map_err(send_error)? as u64;
-            let last = offset + count >= size;
+            let bytes = chunks.recv().await;
+            let last = bytes.is_none();
+            if last {
+                let written = (&mut writer).await.map_err(io::Error::other);
+                written.flatten().map_err(send_error)?;
+            }
+            let bytes = bytes.unwrap_or_default();
+            let count = bytes.len() as u64;
             let chunk = SnapshotChunk {
                 vote,
                 meta: meta.clone(),

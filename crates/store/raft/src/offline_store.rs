@@ -8,13 +8,13 @@ use std::time::SystemTime;
 use openraft::storage::{RaftLogStorage, RaftLogStorageExt};
 use openraft::vote::RaftLeaderId;
 use openraft::{BasicNode, EntryPayload, RaftLogReader};
-use prism_store::{Batch, BoxFuture, Item, KeyRange, StoreError};
+use prism_store::{Batch, BoxFuture, Item, KeyRange, SnapshotPin, StoreError};
 use prism_types::Fence;
 
 use crate::command::{Command, Proposal, Write};
 use crate::peers::Server;
 use crate::raft::{Entry, LeaderId, LogId, Membership, Vote};
-use crate::store::OpenedStorage;
+use crate::storage::{OpenMode, OpenedStorage};
 use crate::{Config, OpenError, disk};
 
 /// Number of log entries per read during replay.
@@ -51,10 +51,13 @@ pub fn open_offline(dir: &Path, server: u64) -> BoxFuture<'_, Result<OfflineStor
         }
         let mut config = Config::new(dir);
         config.server = server;
+        // The read that meets damage returns it.
+        config.on_damage = |_| {};
         let config = config.fit_to_disk();
         let read_config = config.clone();
-        let opened =
-            prism_spawn::blocking(move || OpenedStorage::read(&read_config, disk::sync_file));
+        let opened = prism_spawn::blocking(move || {
+            OpenedStorage::read_for(OpenMode::Inspect, &read_config, disk::sync_file)
+        });
         let opened = opened.await.map_err(|e| consensus_error(dir, &e))??;
         let path = config.dir.clone();
         let last_modified = latest_mtime(&path.join("log"));
@@ -76,6 +79,10 @@ pub fn open_offline(dir: &Path, server: u64) -> BoxFuture<'_, Result<OfflineStor
             opened,
         };
         store.replay().await?;
+        if let Err(error) = OpenedStorage::check_replay(&store.opened.machine.snapshots.tiered) {
+            store.close().await;
+            return Err(error);
+        }
         Ok(store)
     })
 }
@@ -170,10 +177,15 @@ impl OfflineStore {
         self.last_modified
     }
 
+    /// Reads the state with all log entries applied, until the store is closed.
+    pub fn pin(&self) -> SnapshotPin {
+        self.opened.machine.table.pin()
+    }
+
     /// Returns the items under `prefix` in key order, with all log entries applied.
     ///
     /// # Errors
-    /// Does not fail while this handle has exclusive access to the store.
+    /// Fails if the database is damaged.
     pub fn items(&self, prefix: &str) -> Result<Vec<Item>, StoreError> {
         let mut range = KeyRange::prefix(prefix);
         let mut all = Vec::new();
@@ -197,6 +209,12 @@ impl OfflineStore {
     /// Fails if the log cannot be written. A disk failure exits the process.
     pub fn recover(mut self, batch: Batch) -> BoxFuture<'static, Result<(), OpenError>> {
         Box::pin(async move {
+            if self.opened.rebuild.is_active() {
+                let why = "this server has dropped its damaged state; recover from another server";
+                let error = consensus_error(&self.path, &why);
+                self.close().await;
+                return Err(error);
+            }
             // Recovery gives up the committed entries that this server lacks.
             for file in [disk::FLOOR_FILE, disk::TERMS_FILE] {
                 let _may_be_missing = std::fs::remove_file(self.path.join(file));
@@ -243,6 +261,10 @@ impl OfflineStore {
     /// Closes the store without changes and unlocks its directory.
     pub fn close(self) -> BoxFuture<'static, ()> {
         Box::pin(async move {
+            let database = self.opened.machine.snapshots.tiered.retire();
+            let is_temporary = self.opened.has_temporary_database;
+            // Closing cannot fail.
+            let _ = prism_spawn::blocking(move || is_temporary.then(|| database.remove())).await;
             self.opened.log.stop().await;
             self.opened.lock.release();
         })

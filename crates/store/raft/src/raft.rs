@@ -74,7 +74,7 @@ impl<T: OptionalSend + 'static> Responder<Types, T> for Reply<T> {
 
 /// Builds the openraft configuration. Timers start disabled: a single voter needs no heartbeats or
 /// elections, so an idle store never wakes up. The `cluster` module enables them when other servers
-/// join. `store::snapshot_loop` triggers snapshots, based on the log's size in bytes.
+/// join. `snapshot_loop` triggers snapshots, based on the log's size in bytes.
 pub(crate) fn config(election_timeout_ms: u64) -> Arc<openraft::Config> {
     Arc::new(openraft::Config {
         cluster_name: "prism".to_owned(),
@@ -91,7 +91,8 @@ pub(crate) fn config(election_timeout_ms: u64) -> Arc<openraft::Config> {
         enable_tick: false,
         enable_elect: false,
         snapshot_policy: SnapshotPolicy::Never,
-        max_in_snapshot_log_to_keep: 0,
+        // `snapshot_loop` purges the log.
+        max_in_snapshot_log_to_keep: u64::MAX,
         api_channel_size: Some(1024),
         notification_channel_size: Some(1024),
         ..openraft::Config::default()

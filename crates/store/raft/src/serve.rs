@@ -178,7 +178,10 @@ async fn receive_chunk(
     }
     let snapshot = SnapshotOf::<Types, SnapshotFile> {
         meta: chunk.meta,
-        snapshot: SnapshotFile(partial.path.clone()),
+        snapshot: SnapshotFile {
+            path: partial.path.clone(),
+            state: None,
+        },
     };
     let installed = raft.install_full_snapshot(chunk.vote, snapshot).await;
     installed

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use openraft::BasicNode;
 use prism_store::{
     Batch, BoxFuture, Item, Key, KeyRange, Leadership, Page, Revision, SharedTable, SnapshotPin,
-    Status, Store, StoreError, Table, Watch,
+    Status, Store, StoreError, Watch,
 };
 use prism_types::{ConditionKind, Fence};
 use tokio::sync::{mpsc, oneshot, watch};
@@ -16,16 +16,19 @@ use tokio::task::JoinHandle;
 
 use crate::cluster::LeaderContact;
 use crate::command::Write;
-use crate::disk::{self, DirLock, Disk};
+use crate::database::scrub_loop;
+use crate::disk::{self, DirLock};
 use crate::exchange::{RaftRequest, RaftResponse};
-use crate::log::{self, Log};
+use crate::log::Log;
 use crate::machine::StateMachine;
 use crate::network::Network;
 use crate::peers::{PeerStream, RaftStatus};
 use crate::queue::{self, Job};
-use crate::raft::{self, Membership, Raft};
-use crate::revert_guard::{RevertGuard, TermStarts};
-use crate::snapshot::{self, Snapshots};
+use crate::raft::{self, Raft};
+use crate::rebuild::Rebuild;
+use crate::revert_guard::RevertGuard;
+use crate::snapshot::{Snapshots, snapshot_loop};
+use crate::storage::OpenedStorage;
 use crate::{Config, OpenError, cluster, serve};
 
 /// A store on local disk. Dropping it without [`RaftStore::close`] is safe for the data, but the directory may stay
@@ -40,9 +43,10 @@ pub struct RaftStore {
     network: Network,
     log: Log,
     snapshots: Arc<Snapshots>,
+    rebuild: Arc<Rebuild>,
     lock: Arc<DirLock>,
     raft_status: watch::Receiver<RaftStatus>,
-    background_tasks: [JoinHandle<()>; 2],
+    background_tasks: [JoinHandle<()>; 4],
 }
 
 impl std::fmt::Debug for RaftStore {
@@ -67,112 +71,89 @@ pub fn open(config: Config) -> BoxFuture<'static, Result<Arc<RaftStore>, OpenErr
 /// Like [`open`], but syncs files with `sync`, so that tests can inject failures.
 pub async fn open_with(config: Config, sync: disk::SyncFn) -> Result<Arc<RaftStore>, OpenError> {
     let config = config.fit_to_disk();
-    let dir = config.dir.clone();
-    let failed = |why: String| OpenError::Consensus { dir, why };
     let read_config = config.clone();
-    let opened = match prism_spawn::blocking(move || OpenedStorage::read(&read_config, sync)).await
+    let opened = prism_spawn::blocking(move || OpenedStorage::read(&read_config, sync)).await;
+    let opened = opened.map_err(|error| consensus_error(&config, error.to_string()))??;
+    let store = RaftStore::start(config, opened).await?;
+    if store.raft.is_leader()
+        && cluster::is_only_server(&store.raft, store.server)
+        && let Err(error) = OpenedStorage::check_replay(&store.snapshots.tiered)
     {
-        Ok(opened) => opened?,
-        Err(error) => return Err(failed(error.to_string())),
-    };
-    let OpenedStorage {
-        lock,
-        log,
-        snapshots,
-        machine,
-    } = opened;
-    let table = Arc::clone(&machine.table);
-    let term_starts = Arc::clone(&machine.term_starts);
-    let network = Network {
-        me: config.server,
-        dial: config.dial.clone(),
-        idle: Default::default(),
-        guard: Arc::new(RevertGuard::open(&config, log.clone(), term_starts)),
-        errors: Arc::default(),
-    };
-    let raft = start(&config, network.clone(), log.clone(), machine)
-        .await
-        .map_err(failed)?;
-    let (jobs, inbox) = mpsc::channel(queue::CAPACITY);
-    prism_spawn::task(serve(raft.clone(), Arc::clone(&table), inbox));
-    let snapshot_task = snapshot_loop(
-        raft.clone(),
-        log.clone(),
-        Arc::clone(&snapshots),
-        config.log_bytes,
-    );
-    let leader_contact = Arc::new(LeaderContact::new());
-    let (raft_status, timer_task) = cluster::watch_status(&raft, Arc::clone(&leader_contact));
-    network.guard.watch_voters(raft_status.clone());
-    Ok(Arc::new(RaftStore {
-        table,
-        jobs,
-        raft,
-        server: config.server,
-        dir: config.dir,
-        leader_contact,
-        network,
-        log,
-        snapshots,
-        lock,
-        raft_status,
-        background_tasks: [
-            prism_spawn::task(snapshot_task),
-            prism_spawn::task(timer_task),
-        ],
-    }))
+        store.close().await;
+        return Err(error);
+    }
+    Ok(Arc::new(store))
 }
 
-/// The storage loaded from disk, before Raft starts.
-pub struct OpenedStorage {
-    #[doc(hidden)]
-    pub lock: Arc<DirLock>,
-    #[doc(hidden)]
-    pub log: Log,
-    snapshots: Arc<Snapshots>,
-    #[doc(hidden)]
-    pub machine: StateMachine,
+fn consensus_error(config: &Config, why: String) -> OpenError {
+    let dir = config.dir.clone();
+    OpenError::Consensus { dir, why }
 }
 
-prism_types::opaque_debug!(OpenedStorage);
-
-impl OpenedStorage {
-    #[doc(hidden)]
-    pub fn read(config: &Config, sync: disk::SyncFn) -> Result<Self, OpenError> {
-        let disk = Disk::open(config, sync)?;
-        snapshot::remove_temp_files(&disk)?;
-        disk::prepare(&disk, config.server)?;
-        let (snapshots, loaded) = Snapshots::open(&disk, config.window)?;
-        let last = loaded.as_ref().and_then(|loaded| loaded.last);
-        let log = log::recover(config, &disk, last)?;
-        let (table, membership) = match loaded {
-            Some(loaded) => (loaded.table, loaded.membership),
-            None => (Table::new(config.window), Membership::default()),
+impl RaftStore {
+    async fn start(config: Config, opened: OpenedStorage) -> Result<Self, OpenError> {
+        let OpenedStorage {
+            lock,
+            log,
+            machine,
+            rebuild,
+            ..
+        } = opened;
+        let (table, snapshots) = (Arc::clone(&machine.table), Arc::clone(&machine.snapshots));
+        let term_starts = Arc::clone(&machine.term_starts);
+        let guard = RevertGuard::open(&config, log.clone(), term_starts, Arc::clone(&rebuild));
+        let network = Network {
+            me: config.server,
+            dial: config.dial.clone(),
+            idle: Default::default(),
+            guard: Arc::new(guard),
+            errors: Arc::default(),
         };
-        let machine = StateMachine {
-            table: SharedTable::new(table),
-            log: log.clone(),
-            snapshots: Arc::clone(&snapshots),
-            term_starts: Arc::new(TermStarts::open(&config.dir)),
-            window: config.window,
-            applied: last,
-            membership,
-        };
+        let raft = start_raft(&config, network.clone(), log.clone(), machine, &rebuild).await;
+        let raft = raft.map_err(|why| consensus_error(&config, why))?;
+        snapshots.mark_started();
+        let (jobs, inbox) = mpsc::channel(queue::CAPACITY);
+        prism_spawn::task(serve(raft.clone(), Arc::clone(&table), inbox));
+        let snapshot_task = snapshot_loop(
+            raft.clone(),
+            log.clone(),
+            Arc::clone(&snapshots),
+            config.log_bytes,
+        );
+        let leader_contact = Arc::new(LeaderContact::new());
+        let (raft_status, timer_task) =
+            cluster::watch_status(&raft, Arc::clone(&leader_contact), Arc::clone(&rebuild));
+        network.guard.watch_voters(raft_status.clone());
         Ok(Self {
-            lock: Arc::clone(&disk.lock),
+            background_tasks: [
+                prism_spawn::task(snapshot_task),
+                prism_spawn::task(timer_task),
+                prism_spawn::task(scrub_loop(Arc::clone(&snapshots.tiered))),
+                prism_spawn::task(Arc::clone(&rebuild).finish(raft.clone(), log.clone())),
+            ],
+            table,
+            jobs,
+            raft,
+            server: config.server,
+            dir: config.dir,
+            leader_contact,
+            network,
             log,
             snapshots,
-            machine,
+            rebuild,
+            lock,
+            raft_status,
         })
     }
 }
 
 /// Starts Raft. In a single-server cluster, waits until this server is the leader and has applied all durable entries.
-async fn start(
+async fn start_raft(
     config: &Config,
     network: Network,
     log: Log,
     machine: StateMachine,
+    rebuild: &Rebuild,
 ) -> Result<Raft, String> {
     let server = config.server;
     let text = |error: &dyn ToString| error.to_string();
@@ -180,6 +161,9 @@ async fn start(
     let raft = Raft::new(server, settings, network, log, machine)
         .await
         .map_err(|e| text(&e))?;
+    if rebuild.is_active() {
+        return Ok(raft);
+    }
     if raft.is_initialized().await.map_err(|e| text(&e))? {
         if !cluster::is_only_server(&raft, server) {
             return Ok(raft);
@@ -202,26 +186,6 @@ async fn start(
 async fn serve(raft: Raft, table: Arc<SharedTable>, jobs: mpsc::Receiver<Job>) {
     queue::run(raft, Arc::clone(&table), jobs).await;
     table.stop("the store was closed");
-}
-
-/// Takes a snapshot whenever the log exceeds its size limit. Raft then purges the entries that the snapshot covers.
-async fn snapshot_loop(raft: Raft, log: Log, snapshots: Arc<Snapshots>, log_bytes: u64) {
-    let mut progress = raft.watch_snapshot_progress();
-    loop {
-        log.set_limit(log_bytes.max(snapshots.bytes().saturating_mul(2)));
-        log.wait_until_over_limit().await;
-        if log.bytes() <= log_bytes.max(snapshots.bytes().saturating_mul(2)) {
-            continue;
-        }
-        log.set_limit(u64::MAX);
-        let before = progress.get();
-        if raft.trigger().snapshot().await.is_err() {
-            return;
-        }
-        if progress.wait_until(|now| *now > before).await.is_err() {
-            return;
-        }
-    }
 }
 
 impl Drop for RaftStore {
@@ -251,6 +215,11 @@ impl RaftStore {
     /// Whether the disk is full. Writes then block until space is freed, as do reads that depend on them.
     pub fn is_disk_full(&self) -> bool {
         self.snapshots.is_disk_full()
+    }
+
+    /// Whether this server has dropped a damaged store, and has not received the state again yet.
+    pub fn is_rebuilding(&self) -> bool {
+        self.rebuild.is_active()
     }
 
     pub(crate) fn current_status(&self) -> Status {
@@ -314,7 +283,7 @@ impl RaftStore {
                 tracing::warn!(%error, "consensus did not stop cleanly");
             }
             let snapshots = Arc::clone(&self.snapshots);
-            // Closing waits for a snapshot that is being written; it cannot fail.
+            // Closing waits for a snapshot or flush that is being written; it cannot fail.
             let _ = prism_spawn::blocking(move || snapshots.close()).await;
             self.log.stop().await;
             self.lock.release();

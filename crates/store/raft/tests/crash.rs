@@ -14,11 +14,13 @@ const DIR: &str = "PRISM_RAFT_CRASH_DIR";
 const WRITERS: usize = 48;
 const ROUNDS: usize = 20;
 
-/// Uses small size limits to force frequent segment rollovers, snapshots and log purges.
+/// Uses small size limits to force frequent segment rollovers, flushes, snapshots and log purges.
 fn config(dir: &Path) -> Config {
     let mut config = Config::new(dir);
     config.segment_bytes = 256 * 1024;
     config.log_bytes = 1024 * 1024;
+    config.window.revisions = 16;
+    config.disk_limits.flush_bytes = 128 * 1024;
     config
 }
 
@@ -40,18 +42,18 @@ fn verify_value(bytes: &[u8]) -> u64 {
 async fn check(store: &RaftStore) -> Vec<Option<u64>> {
     let mut last = Vec::new();
     for writer in 0..WRITERS {
-        let range = KeyRange::prefix(format!("w/{writer:02}/"));
+        let range = KeyRange::prefix(format!("cold/{writer:02}/"));
         let page = store.range(range, None, usize::MAX).await.unwrap();
         for (n, item) in page.items.iter().enumerate() {
             assert_eq!(
                 item.key.to_string(),
-                format!("w/{writer:02}/{n:08}"),
+                format!("cold/{writer:02}/{n:08}"),
                 "a write is missing"
             );
             assert_eq!(&item.value[..], &(n as u64).to_le_bytes());
         }
         let mut pair = Vec::new();
-        for side in ["a", "b"] {
+        for side in ["a", "blobs"] {
             let key = format!("{side}/{writer:02}");
             let item = store.get(key.as_bytes(), None).await.unwrap();
             pair.push(item.map(|item| (verify_value(&item.value), item.revision)));
@@ -73,8 +75,8 @@ async fn write_forever(store: Arc<RaftStore>, writer: usize, fence: prism_types:
         let payload = bytes::Bytes::from(value(n));
         let batch = Batch::new()
             .put(format!("a/{writer:02}"), payload.clone())
-            .put(format!("w/{writer:02}/{n:08}"), n.to_le_bytes().to_vec())
-            .put(format!("b/{writer:02}"), payload);
+            .put(format!("cold/{writer:02}/{n:08}"), n.to_le_bytes().to_vec())
+            .put(format!("blobs/{writer:02}"), payload);
         store.commit(fence, batch).await.unwrap();
         // Use a single write so that a kill cannot leave a partial line.
         let line = format!("ack {writer} {n}\n");

@@ -48,7 +48,7 @@ async fn create_store(dir: &Path, writes: usize) -> Content {
     content(dir).await.unwrap()
 }
 
-fn copy(from: &Path, to: &Path) {
+pub fn copy(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
     for entry in fs::read_dir(from).unwrap() {
         let entry = entry.unwrap();

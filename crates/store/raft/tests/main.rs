@@ -5,7 +5,10 @@
 mod conformance;
 mod crash;
 mod damage;
+mod disk_keys;
+mod failpoints;
 mod open;
+mod rebuild;
 mod reverted_disk;
 mod servers;
 mod unit;

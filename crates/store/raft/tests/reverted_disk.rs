@@ -18,8 +18,10 @@ const LOG_FILLING_WRITES: usize = 200;
 
 fn copy_dir(from: &Path, to: &Path) {
     std::fs::create_dir(to).unwrap();
-    for entry in std::fs::read_dir(from).unwrap() {
-        let entry = entry.unwrap();
+    let mut entries = Vec::from_iter(std::fs::read_dir(from).unwrap().map(Result::unwrap));
+    // The server may still be writing, and `tail` must not be newer than the log.
+    entries.sort_by_key(|entry| entry.path().is_dir());
+    for entry in entries {
         match entry.path().is_dir() {
             true => copy_dir(&entry.path(), &to.join(entry.file_name())),
             false => _ = std::fs::copy(entry.path(), to.join(entry.file_name())).unwrap(),

@@ -15,6 +15,7 @@ pub struct TestCluster {
     pub net: Arc<Net>,
     pub dir: tempfile::TempDir,
     pub log_bytes: u64,
+    pub configure: fn(&mut Config),
 }
 
 impl TestCluster {
@@ -23,6 +24,7 @@ impl TestCluster {
             net: Arc::default(),
             dir: tempfile::tempdir().unwrap(),
             log_bytes: 64 << 20,
+            configure: |_| {},
         }
     }
 
@@ -33,6 +35,7 @@ impl TestCluster {
         config.log_bytes = self.log_bytes;
         config.segment_bytes = self.log_bytes / 4;
         config.dial = Some(self.net.dial(server));
+        (self.configure)(&mut config);
         let store = open(config).await.unwrap();
         self.net.register(server, &store);
         store
@@ -44,7 +47,15 @@ impl TestCluster {
         self.net.end_streams_to(server).await;
     }
 
-    async fn join(&self, leader: &RaftStore, server: u64) -> Arc<RaftStore> {
+    /// Stops all servers. One that writes a snapshot into a removed directory would end the process.
+    pub async fn stop_all(&self) {
+        let running = Vec::from_iter(self.net.stores.lock().unwrap().keys().copied());
+        for server in running {
+            self.stop(server).await;
+        }
+    }
+
+    pub async fn join(&self, leader: &RaftStore, server: u64) -> Arc<RaftStore> {
         let store = self.start(server).await;
         leader.add(server, &format!("at-{server}")).await.unwrap();
         let status = leader.status();

@@ -5,7 +5,7 @@ use std::cmp::Ordering;
 
 use bytes::Buf;
 
-use crate::{Key, Value};
+use crate::{Item, Key, Revision, Value};
 
 /// Reads copy values up to this size, and share larger ones.
 const PACKED_VALUE_MAX: usize = 1024;
@@ -19,6 +19,17 @@ const HAS_VALUE_AT: usize = 9;
 pub(crate) struct Version {
     pub revision: u64,
     pub value: Option<Value>,
+}
+
+impl Version {
+    /// Returns `None` for a tombstone.
+    pub fn into_item(self, key: &[u8]) -> Option<Item> {
+        Some(Item {
+            value: self.value?,
+            key: key.into(),
+            revision: Revision(self.revision),
+        })
+    }
 }
 
 /// An entry, compared by its key. It takes two words, because ascending keys leave a B-tree's nodes half empty.
@@ -70,12 +81,18 @@ impl TableEntry {
         }
     }
 
+    pub fn value(&self) -> Option<&[u8]> {
+        match self {
+            Self::Packed(bytes) => (!self.is_tombstone()).then(|| &bytes[key_end(bytes)..]),
+            Self::Shared(entry) => entry.1.value.as_deref(),
+        }
+    }
+
     pub fn to_version(&self) -> Version {
         match self {
-            Self::Packed(bytes) => Version {
+            Self::Packed(_) => Version {
                 revision: self.revision(),
-                value: (!self.is_tombstone())
-                    .then(|| Value::copy_from_slice(&bytes[key_end(bytes)..])),
+                value: self.value().map(Value::copy_from_slice),
             },
             Self::Shared(entry) => entry.1.clone(),
         }

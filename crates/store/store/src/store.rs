@@ -74,7 +74,7 @@ pub trait Store: Send + Sync + std::fmt::Debug {
     fn snapshot(&self) -> Result<SnapshotPin, StoreError>;
 
     /// Watches a key prefix. Delivers each matching commit after revision `after` exactly once, in
-    /// order.
+    /// order. A commit may report the removal of a disk key that did not exist.
     ///
     /// # Errors
     /// [`StoreError::Compacted`] if those revisions are gone; [`StoreError::Ahead`] if `after` does
@@ -102,7 +102,7 @@ pub struct Status {
     pub fence: Fence,
     /// Whether this server is the leader.
     pub leader: bool,
-    /// Number of keys.
+    /// Number of keys. A disk key that changed since its last flush is miscounted until the next.
     pub keys: usize,
 }
 

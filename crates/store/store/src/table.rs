@@ -1,12 +1,16 @@
 //! A deterministic in-memory map that keeps current values and a window of recent revisions.
 
 use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use prism_types::Fence;
 use serde::{Deserialize, Serialize};
 
 use crate::entry::{TableEntry, Version};
-use crate::{Batch, Change, Commit, Key, Revision, StoreError, Value};
+use crate::flush::backlog_cost;
+use crate::gaps::KnownGaps;
+use crate::{Batch, Change, Commit, DiskView, Key, Revision, StoreError, Value, is_disk_key};
 
 /// Limits on the history that a table retains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,8 +49,8 @@ impl TableRejection {
     }
 }
 
-/// A retained commit and the versions it replaced (`None` for new keys). Old versions are stored
-/// only here, as a chain through the commits, so dropping a commit frees them.
+/// A retained commit and the versions it replaced (`None` for keys that were not in memory). Old
+/// versions are stored only here, as a chain through the commits, so dropping a commit frees them.
 #[derive(Debug)]
 struct RetainedCommit {
     commit: Commit,
@@ -91,26 +95,41 @@ const CHANGE_COST: usize = 128;
 /// The versioned map.
 #[derive(Debug)]
 pub struct Table {
-    /// Latest version of every key. A tombstone remains while any retained revision can see the old
-    /// value.
+    /// Latest version of every key in memory. A tombstone remains while any retained revision can
+    /// see the old value, or the database may hold it.
     pub(crate) entries: BTreeSet<TableEntry>,
-    /// Number of keys, excluding tombstones.
-    live: usize,
+    /// Number of keys in memory, excluding tombstones.
+    pub(crate) live: usize,
+    /// The disk keys at a revision that is no newer than `floor`, except during a replay.
+    pub(crate) disk: Option<Arc<dyn DiskView>>,
+    /// Whether disk keys are flushed. Otherwise they are like all other keys.
+    pub(crate) is_flushed: bool,
+    /// Cost of the changes to disk keys between the database's revision and `floor`.
+    pub(crate) backlog: usize,
+    pub(crate) gaps: Arc<KnownGaps>,
+    /// Distinguishes this table from one that replaces it.
+    pub(crate) identity: u64,
     history: VecDeque<RetainedCommit>,
     history_bytes: usize,
     revision: u64,
     floor: u64,
     fence: u64,
     window: HistoryLimits,
-    pins: Vec<u64>,
+    pub(crate) pins: Vec<u64>,
 }
 
 impl Table {
     /// An empty table.
     pub fn new(window: HistoryLimits) -> Self {
+        static NEXT_IDENTITY: AtomicU64 = AtomicU64::new(0);
         Self {
             entries: BTreeSet::new(),
             live: 0,
+            disk: None,
+            is_flushed: false,
+            backlog: 0,
+            gaps: Arc::default(),
+            identity: NEXT_IDENTITY.fetch_add(1, Ordering::Relaxed),
             history: VecDeque::new(),
             history_bytes: 0,
             revision: 0,
@@ -132,10 +151,7 @@ impl Table {
 
     /// Inserts an entry from a snapshot.
     pub fn load(&mut self, key: Key, value: Value, revision: Revision) {
-        let latest = TableEntry::new(&key, revision.0, Some(&value));
-        if self.entries.replace(latest).is_none() {
-            self.live += 1;
-        }
+        self.load_version(&key, Some(&value), revision);
     }
 
     /// The latest revision.
@@ -153,9 +169,9 @@ impl Table {
         Fence(self.fence)
     }
 
-    /// Number of keys.
+    /// Number of keys; see [`crate::Status::keys`].
     pub fn keys(&self) -> usize {
-        self.live
+        self.live + self.disk.as_ref().map_or(0, |disk| disk.keys())
     }
 
     /// Grants the next fencing token.
@@ -203,7 +219,14 @@ impl Table {
     /// Sets or removes a key. Returns the replaced version, or `None` if nothing changed.
     fn set(&mut self, change: &Change, revision: u64) -> Option<Option<Version>> {
         let (key, value) = (change.key.as_bytes(), change.value.as_ref());
-        if value.is_none() && self.entries.get(key).is_none_or(TableEntry::is_tombstone) {
+        let may_be_on_disk = self.disk.is_some() && is_disk_key(key);
+        if may_be_on_disk && self.is_on_disk(revision) {
+            return Some(None);
+        }
+        // Applying never reads the database, so a key that may be there gets a tombstone.
+        let is_absent =
+            || (self.entries.get(key)).map_or(!may_be_on_disk, TableEntry::is_tombstone);
+        if value.is_none() && is_absent() {
             return None;
         }
         let replaced = self.entries.replace(TableEntry::new(key, revision, value));
@@ -212,8 +235,8 @@ impl Table {
         Some(replaced.as_ref().map(TableEntry::to_version))
     }
 
-    /// Returns a key's value at a retained revision, and the revision that set it.
-    pub(crate) fn value_at(&self, latest: &TableEntry, at: Revision) -> Option<(Value, Revision)> {
+    /// Returns a key's version at a retained revision, or `None` if the key was not in memory then.
+    pub(crate) fn version_at(&self, latest: &TableEntry, at: Revision) -> Option<Version> {
         let (key, mut version) = (latest.key(), latest.to_version());
         while version.revision > at.0 {
             let nth = usize::try_from(version.revision - self.floor - 1).ok()?;
@@ -224,7 +247,18 @@ impl Table {
                 .ok()?;
             version = retained.replaced.get(change)?.clone();
         }
-        Some((version.value?, Revision(version.revision)))
+        Some(version)
+    }
+
+    /// The commits after `after` up to `last`. Both revisions must be readable.
+    pub(crate) fn commits_between(
+        &self,
+        after: Revision,
+        last: Revision,
+    ) -> impl Iterator<Item = &Commit> {
+        let position = |revision: Revision| (revision.0 - self.floor) as usize;
+        let retained = self.history.range(position(after)..position(last));
+        retained.map(|retained| &retained.commit)
     }
 
     /// Discards history before `to`.
@@ -260,9 +294,13 @@ impl Table {
             };
             self.history_bytes -= retained.cost;
             self.floor = retained.commit.revision.0;
-            let removed = retained.commit.changes.iter().filter(|c| c.value.is_none());
-            for change in removed {
-                self.drop_tombstone(&change.key);
+            let is_new = !self.is_on_disk(self.floor);
+            for Change { key, value } in &retained.commit.changes {
+                if self.is_flushed && is_disk_key(key) {
+                    self.backlog += usize::from(is_new) * backlog_cost(key, value.as_ref());
+                } else if value.is_none() {
+                    self.drop_tombstone(key);
+                }
             }
         }
     }

@@ -7,9 +7,10 @@ use std::sync::{Arc, OnceLock, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use prism_types::Fence;
 use tokio::sync::watch;
 
+use crate::view::PageLimits;
 use crate::{
-    BoxFuture, Commit, Item, Key, KeyRange, Leadership, Page, Revision, Status, StoreError, Table,
-    Watch, Watcher,
+    BoxFuture, Commit, Item, Key, KeyOrder, KeyRange, Leadership, Page, Revision, SnapshotPin,
+    Status, StoreError, Table, Watch, Watcher,
 };
 
 /// Number of commits that a watch reads per batch.
@@ -35,13 +36,13 @@ impl SharedTable {
         })
     }
 
-    fn read(&self) -> RwLockReadGuard<'_, Table> {
+    pub(crate) fn read(&self) -> RwLockReadGuard<'_, Table> {
         self.table
             .read()
             .expect("applying never panics half way, so the lock cannot be poisoned")
     }
 
-    fn write(&self) -> RwLockWriteGuard<'_, Table> {
+    pub(crate) fn write(&self) -> RwLockWriteGuard<'_, Table> {
         self.table
             .write()
             .expect("applying never panics half way, so the lock cannot be poisoned")
@@ -73,7 +74,8 @@ impl SharedTable {
     /// As [`Table::get`], or [`StoreError::Stopped`].
     pub fn get(&self, key: &[u8], at: Option<Revision>) -> Result<Option<Item>, StoreError> {
         self.check_running()?;
-        self.read().get(key, at)
+        let read = self.read().start_get(key, at)?;
+        read.finish(key)
     }
 
     /// Reads a range; see [`Table::range`].
@@ -87,7 +89,9 @@ impl SharedTable {
         limit: usize,
     ) -> Result<Page, StoreError> {
         self.check_running()?;
-        self.read().range(range, at, limit)
+        let (order, limits) = (KeyOrder::Ascending, PageLimits::items(limit));
+        let read = self.read().start_range(range, at, order, limits)?;
+        read.finish()
     }
 
     /// Returns the current status.
@@ -144,41 +148,16 @@ impl SharedTable {
 
     /// Keeps the current revision readable until the pin is dropped.
     pub fn pin(self: &Arc<Self>) -> SnapshotPin {
-        let (revision, fence) = {
+        let (revision, fence, identity) = {
             let mut table = self.write();
-            (table.pin(), table.fence())
+            (table.pin(), table.fence(), table.identity)
         };
         SnapshotPin {
             table: Arc::clone(self),
+            identity,
             revision,
             fence,
         }
-    }
-}
-
-/// Protects a revision from compaction until dropped.
-#[derive(Debug)]
-pub struct SnapshotPin {
-    table: Arc<SharedTable>,
-    /// The revision.
-    pub revision: Revision,
-    /// The fence at that revision.
-    pub fence: Fence,
-}
-
-impl SnapshotPin {
-    /// Reads a page of the pinned revision.
-    ///
-    /// # Errors
-    /// Never fails, because the pin rules out the errors of [`Table::range`].
-    pub fn range(&self, range: &KeyRange, limit: usize) -> Result<Page, StoreError> {
-        self.table.read().range(range, Some(self.revision), limit)
-    }
-}
-
-impl Drop for SnapshotPin {
-    fn drop(&mut self) {
-        self.table.write().unpin(self.revision);
     }
 }
 

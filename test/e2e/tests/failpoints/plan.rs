@@ -46,10 +46,21 @@ pub enum Scenario {
     JournalRewrite,
     /// A task that exceeds the output retention limit.
     Output,
+    /// A flat directory of agent data that is large enough for shards.
+    FlatBlobs,
     /// A graceful shutdown.
     Shutdown,
     /// `prismctl run`.
     Run,
+}
+
+/// The failpoints that a small workload on one server reaches. The tests of `prism-raft` cover the
+/// others, which need a large store or several servers.
+pub fn points() -> impl Iterator<Item = &'static Point> {
+    let is_elsewhere =
+        |name: &str| name.starts_with("database.") || name.starts_with("raft.rebuild.");
+    let points = prism_failpoints::POINTS.iter();
+    points.filter(move |point| !is_elsewhere(point.name))
 }
 
 /// Returns the scenario that reaches the failpoint, and the hit on which to fail.
@@ -64,6 +75,8 @@ pub fn plan(point: &Point, action: Action) -> (Scenario, u32) {
         "worker.journal.before_append" | "worker.journal.after_append" => (Scenario::Work, 3),
         "worker.journal.before_open" | "worker.journal.after_open" => (Scenario::FirstStart, 1),
         "sup.journal.before_append" | "sup.journal.after_append" => (Scenario::Work, 2),
+        "blobs.shard.before_move" => (Scenario::FlatBlobs, 2000),
+        "blobs.shard.before_make" | "blobs.shard.before_sync" => (Scenario::FlatBlobs, 1),
         "sup.output.before_remove" => (Scenario::Output, 1),
         _ if has_prefix(&["raft.segment."]) && rotated => (Scenario::LargeLog, 1),
         _ if has_prefix(&["raft.snapshot.", "raft.rotate.", "raft.purge."]) => {

@@ -42,7 +42,7 @@ impl Report {
 
     /// Failpoints that no process reached.
     pub fn never_reached(&self) -> Vec<&'static str> {
-        let names = prism_failpoints::POINTS.iter().map(|p| p.name);
+        let names = super::plan::points().map(|p| p.name);
         names.filter(|n| !self.reached.contains(*n)).collect()
     }
 
@@ -51,7 +51,7 @@ impl Report {
         let root = rustix::process::geteuid().is_root();
         let report = json!({
             "mode": if root { "root" } else { "user" },
-            "points": prism_failpoints::POINTS.len(), "passed": self.reached.len(),
+            "points": super::plan::points().count(), "passed": self.reached.len(),
             "cases": self.cases, "actions": self.actions, "workloads": self.scenarios, "endings": self.endings,
             "acknowledged": {
                 "jobs": self.jobs, "tasks": self.tasks, "sandboxes": self.sandboxes,

@@ -6,5 +6,7 @@
 pub mod conformance;
 pub mod etcd;
 mod fake;
+mod prefixed;
 
 pub use fake::FakeStore;
+pub use prefixed::PrefixedStore;

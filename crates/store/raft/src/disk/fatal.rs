@@ -2,7 +2,7 @@
 //! the data and still report the next sync as successful.
 
 use std::io::{self, Write};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// The exit status of a process whose store could not write.
 const EXIT_DISK: i32 = 70;
@@ -18,6 +18,34 @@ pub(crate) fn fatal(action: &str, path: &Path, error: &io::Error) -> ! {
         path.display()
     );
     std::process::exit(EXIT_DISK)
+}
+
+/// Damage that a running store has found in its database.
+#[derive(Clone, Debug, thiserror::Error)]
+#[error("{} is damaged: {why}", path.display())]
+pub struct StoreDamage {
+    /// The file.
+    pub path: PathBuf,
+    /// The finding.
+    pub why: String,
+    /// Whether the store will be rebuilt from other servers when it is next opened.
+    pub can_rebuild: bool,
+}
+
+impl StoreDamage {
+    /// Prints the damage and the way out, and exits the process.
+    pub fn exit(&self) -> ! {
+        let next = match self.can_rebuild {
+            true => "start this server again, which rebuilds its store from the other servers",
+            false => "check the disk, and restore the cluster from a backup",
+        };
+        // Exit even if stderr is closed.
+        let _ = writeln!(
+            io::stderr(),
+            "error: {self}; the store is stopping\n  next: {next}\n  more: prismctl explain PRISM-D003"
+        );
+        std::process::exit(EXIT_DISK)
+    }
 }
 
 /// Exits the process if a store writer panics. The disk state is then as uncertain as after a

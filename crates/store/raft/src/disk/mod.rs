@@ -7,7 +7,9 @@
 //! tail      known durable end of the log; overwritten in place, never synced separately
 //! floor     a committed entry beyond the end of the log; optional, never synced
 //! snapshot  state up to a log entry; replaced atomically
+//! records-* the database of disk keys that the snapshot names; optional
 //! log/      log segments
+//! damage, rebuild, damaged/  see the `rebuild` module
 //! ```
 
 mod fatal;
@@ -22,6 +24,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+pub use fatal::StoreDamage;
 pub(crate) use fatal::{WriterPanicGuard, fatal};
 pub(crate) use format::prepare;
 pub(crate) use lock::DirLock;
@@ -35,6 +38,7 @@ use prism_failpoints::{Id, id, point};
 use crate::{Config, OpenError};
 
 pub(crate) const FLOOR_FILE: &str = "floor";
+pub(crate) const SNAPSHOT_FILE: &str = "snapshot";
 pub(crate) const TERMS_FILE: &str = "terms";
 
 /// The function that flushes a file to disk.
@@ -95,6 +99,14 @@ pub(crate) const SNAPSHOT: ReplaceFailpoints = ReplaceFailpoints {
     before_sync: id!("raft.snapshot.before_sync"),
     before_rename: id!("raft.snapshot.before_rename"),
     after: id!("raft.snapshot.after"),
+};
+
+/// Failpoints for writing `damage` and `rebuild`.
+pub(crate) const REBUILD: ReplaceFailpoints = ReplaceFailpoints {
+    before_write: id!("raft.rebuild.before_write"),
+    before_sync: id!("raft.rebuild.before_sync"),
+    before_rename: id!("raft.rebuild.before_rename"),
+    after: id!("raft.rebuild.after"),
 };
 
 /// The directory of one open store.

@@ -27,6 +27,11 @@ impl DiskSpace {
         self.closing.store(true, Ordering::Relaxed);
     }
 
+    /// Whether the store is closing.
+    pub(crate) fn is_closed(&self) -> bool {
+        self.closing.load(Ordering::Relaxed)
+    }
+
     /// Runs an idempotent operation, retrying while the disk is full.
     pub fn retry_while_full<T>(
         &self,

@@ -24,6 +24,13 @@ pub(super) struct IndexedSegment {
     pub(super) end: u64,
 }
 
+impl IndexedSegment {
+    /// The index of the segment's first entry.
+    fn first(&self) -> u64 {
+        self.before.map_or(0, |id| id.index + 1)
+    }
+}
+
 /// An entry in memory, or its location on disk.
 #[derive(Debug)]
 pub(super) enum EntryLookup {
@@ -171,8 +178,26 @@ impl Index {
         obsolete
     }
 
-    /// Bytes in all segments.
-    pub(super) fn bytes(&self) -> u64 {
-        self.segments.values().map(|indexed| indexed.end).sum()
+    /// Bytes in the segments that would remain if the entries before `first` were purged.
+    pub(super) fn bytes_from(&self, first: u64) -> u64 {
+        let mut bytes = 0;
+        for indexed in self.segments.values().rev() {
+            bytes += indexed.end;
+            if indexed.first() <= first {
+                break;
+            }
+        }
+        bytes
+    }
+
+    /// The first entry of the fewest newest segments that hold `bytes`, or 0 if all hold less.
+    pub(super) fn start_of_last(&self, bytes: u64) -> u64 {
+        let mut total = 0;
+        let mut newest_first = self.segments.values().rev();
+        let oldest = newest_first.find(|indexed| {
+            total += indexed.end;
+            total >= bytes
+        });
+        oldest.map_or(0, IndexedSegment::first)
     }
 }

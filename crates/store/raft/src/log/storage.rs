@@ -16,7 +16,7 @@ use super::frame::{self, FRAME_HEADER};
 use super::index::{EntryLocation, EntryLookup, Index};
 use super::writer::{ActiveSegment, LengthLimit, LogCommand, Writer, lock};
 use crate::disk::{Disk, TailFile, WriterPanicGuard};
-use crate::raft::{Entry, LogId, Types, Vote};
+use crate::raft::{Entry, LogId, Membership, Types, Vote};
 use crate::{Config, OpenError};
 
 /// Capacity of the log thread's command queue. Raft keeps far fewer commands in flight.
@@ -50,6 +50,7 @@ impl Log {
         let index = Arc::new(Mutex::new(index));
         let length = Arc::new(LengthLimit {
             limit: AtomicU64::new(u64::MAX),
+            first: AtomicU64::new(0),
             exceeded: Notify::new(),
         });
         let writer = Writer {
@@ -95,14 +96,46 @@ impl Log {
         let _ = self.command(LogCommand::Stop).await;
     }
 
+    /// Runs a command from outside the runtime. Returns false if the log has stopped.
+    fn run_blocking(&self, command: fn(oneshot::Sender<()>) -> LogCommand) -> bool {
+        let (done, completion) = oneshot::channel();
+        self.commands.blocking_send(command(done)).is_ok() && completion.blocking_recv().is_ok()
+    }
+
+    /// Like [`Log::stop`], but blocks.
+    pub(crate) fn stop_blocking(&self) {
+        self.run_blocking(LogCommand::Stop);
+    }
+
+    /// Blocks until all appended entries are durable. Raft applies an entry once a majority has it,
+    /// which need not include this server. Returns false if the log has stopped.
+    pub(crate) fn wait_until_written(&self) -> bool {
+        self.run_blocking(LogCommand::Barrier)
+    }
+
+    /// The newest membership in the entries after `after`. Blocks.
+    pub(crate) fn membership_after(&self, after: Option<LogId>) -> io::Result<Option<Membership>> {
+        let end = |id: Option<LogId>| id.map_or(0, |id| id.index + 1);
+        for index in (end(after)..end(self.last())).rev() {
+            let found = lock(&self.index).find(index..index + 1);
+            if let Some(entry) = read_all(found)?.pop()
+                && let EntryPayload::Membership(membership) = entry.payload
+            {
+                return Ok(Some(Membership::new(Some(entry.log_id), membership)));
+            }
+        }
+        Ok(None)
+    }
+
     /// Evicts applied entries up to `index` from memory.
     pub(crate) fn applied(&self, index: u64) {
         let evicted = lock(&self.index).applied(index);
         drop(evicted);
     }
 
-    /// Sets the size in bytes above which [`Log::wait_until_over_limit`] returns.
-    pub(crate) fn set_limit(&self, bytes: u64) {
+    /// Sets the value of [`Log::bytes_from`] above which [`Log::wait_until_over_limit`] returns.
+    pub(crate) fn set_limit(&self, bytes: u64, first: u64) {
+        self.length.first.store(first, Ordering::Relaxed);
         self.length.limit.store(bytes, Ordering::Relaxed);
     }
 
@@ -126,9 +159,14 @@ impl Log {
         lock(&self.index).committed
     }
 
-    /// Bytes of the log on disk.
-    pub(crate) fn bytes(&self) -> u64 {
-        lock(&self.index).bytes()
+    /// Bytes of the log on disk, from the segment of the entry `first` on.
+    pub(crate) fn bytes_from(&self, first: u64) -> u64 {
+        lock(&self.index).bytes_from(first)
+    }
+
+    /// The entry at which the last `bytes` of the log start, rounded to whole segments.
+    pub(crate) fn start_of_last(&self, bytes: u64) -> u64 {
+        lock(&self.index).start_of_last(bytes)
     }
 }
 

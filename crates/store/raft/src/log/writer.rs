@@ -29,6 +29,8 @@ pub(super) enum LogCommand {
     Vote(Vote, oneshot::Sender<()>),
     Truncate(Option<LogId>, oneshot::Sender<()>),
     Purge(LogId, oneshot::Sender<()>),
+    /// Answers once all earlier commands are done.
+    Barrier(oneshot::Sender<()>),
     Stop(oneshot::Sender<()>),
 }
 
@@ -48,6 +50,8 @@ pub(super) struct ActiveSegment {
 #[derive(Debug)]
 pub(super) struct LengthLimit {
     pub(super) limit: std::sync::atomic::AtomicU64,
+    /// The first entry that counts towards the limit.
+    pub(super) first: std::sync::atomic::AtomicU64,
     pub(super) exceeded: Notify,
 }
 
@@ -84,6 +88,7 @@ impl Writer {
                     self.purge(upto);
                     acknowledge(done);
                 }
+                LogCommand::Barrier(done) => acknowledge(done),
                 LogCommand::Stop(done) => {
                     // Release the preallocation, which the next start restores. A failure only leaves trailing zeros.
                     let _ = self.active.file.set_len(self.active.offset);
@@ -159,7 +164,8 @@ impl Writer {
         let (committed, bytes) = {
             let mut index = lock(&self.index);
             index.record_written(locations, self.active.number, self.active.offset);
-            (index.committed, index.bytes())
+            let first = self.length.first.load(std::sync::atomic::Ordering::Relaxed);
+            (index.committed, index.bytes_from(first))
         };
         // Record the tail before acknowledging, so that it covers every acknowledged entry.
         self.tail.record(&self.current_tail(committed));

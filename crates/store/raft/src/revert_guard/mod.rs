@@ -30,6 +30,7 @@ use crate::messages::Candidacy;
 use crate::network::Network;
 use crate::peers::RaftStatus;
 use crate::raft::{LogId, Types, Vote};
+use crate::rebuild::Rebuild;
 
 #[derive(Debug)]
 pub(crate) struct RevertGuard {
@@ -37,6 +38,7 @@ pub(crate) struct RevertGuard {
     floor: CommitFloor,
     survey: PeerSurvey,
     term_starts: Arc<TermStarts>,
+    rebuild: Arc<Rebuild>,
     /// Whether the floor covers everything that was committed before this process started.
     is_floor_current: AtomicBool,
     /// Whether a leader has replaced an entry that this server has committed.
@@ -44,12 +46,18 @@ pub(crate) struct RevertGuard {
 }
 
 impl RevertGuard {
-    pub(crate) fn open(config: &Config, log: Log, term_starts: Arc<TermStarts>) -> Self {
+    pub(crate) fn open(
+        config: &Config,
+        log: Log,
+        term_starts: Arc<TermStarts>,
+        rebuild: Arc<Rebuild>,
+    ) -> Self {
         Self {
             log,
             floor: CommitFloor::open(&config.dir),
             survey: PeerSurvey::new(config.election_timeout_ms),
             term_starts,
+            rebuild,
             is_floor_current: AtomicBool::new(false),
             has_diverged: AtomicBool::new(false),
         }
@@ -92,7 +100,7 @@ impl RevertGuard {
         candidate: &Candidacy,
         network: &Network,
     ) -> Option<LogId> {
-        let mut required = self.floor.get();
+        let mut required = self.floor.get().max(self.rebuild.required_entry());
         // A survey must not wait for the survey of the server that it asks.
         if !self.is_floor_current.load(Relaxed) && !peer_survey::is_question(candidate) {
             required = required.max(self.survey.newest_entry(network).await);

@@ -125,7 +125,16 @@ pub fn restored(old: &World, target: &World) -> (World, RestoredRecords) {
         revision: 9,
     };
     let now = target.now.max(old.now);
-    let records = restore(state, events, &target.state, &source, Some(&origin()), now).unwrap();
+    let records = restore(
+        state,
+        events,
+        &target.state,
+        &source,
+        Some(&origin()),
+        now,
+        None,
+    )
+    .unwrap();
     let mut w = World {
         store: target.store.clone(),
         now,
@@ -299,7 +308,16 @@ fn a_non_empty_target_is_rejected_with_a_list_of_its_contents() {
     };
     let restore_error = |target: &World| {
         let (state, events, _) = backup(&old());
-        let why = restore(state, events, &target.state, &source, None, target.now).unwrap_err();
+        let why = restore(
+            state,
+            events,
+            &target.state,
+            &source,
+            None,
+            target.now,
+            None,
+        )
+        .unwrap_err();
         assert_eq!(why.reason, Reason::Conflict);
         why.message
     };

@@ -29,16 +29,30 @@ fn wrong_state(why: String) -> NodeError {
     NodeError::Rejected(Rejection::new(Reason::WrongState, why))
 }
 
-/// Loads the state from the stopped store of server `number`.
-pub(crate) async fn stored_state(data: &Path, number: u64) -> Result<State, NodeError> {
+/// Evaluates `read` on the state in the stopped store of server `number`.
+pub(crate) async fn read_stored_state<T>(
+    data: &Path,
+    number: u64,
+    read: impl FnOnce(&State) -> T,
+) -> Result<T, NodeError> {
     let store = data.join("store");
     let offline_store = prism_raft::open_offline(&store, number).await;
     let offline_store = offline_store.map_err(NodeError::Store)?;
-    let state = load_state(&store, &offline_store);
+    let result = load_state(&store, &offline_store).and_then(|state| {
+        let value = read(&state);
+        check_cold_reads(&state).map(|()| value)
+    });
     offline_store.close().await;
-    state
+    result
 }
 
+/// An unreadable cold record seems absent, which must not pass for an answer.
+fn check_cold_reads(state: &State) -> Result<(), NodeError> {
+    let corrupt = |fault| Err(NodeError::Control(ControlError::Corrupt(fault)));
+    state.cold_fault().map_or(Ok(()), corrupt)
+}
+
+/// The state reads its cold records from `offline_store`, which must stay open for that.
 fn load_state(dir: &Path, offline_store: &OfflineStore) -> Result<State, NodeError> {
     let failed = |why: StoreError| {
         NodeError::Store(OpenError::Consensus {
@@ -51,7 +65,9 @@ fn load_state(dir: &Path, offline_store: &OfflineStore) -> Result<State, NodeErr
         entries.extend(offline_store.items(prefix).map_err(failed)?);
     }
     let state = State::load(entries.into_iter().map(|item| (item.key, item.value)));
-    state.map_err(|e| NodeError::Control(ControlError::Corrupt(e)))
+    let mut state = state.map_err(|e| NodeError::Control(ControlError::Corrupt(e)))?;
+    state.attach_cold(prism_control::cold_source(offline_store.pin()));
+    Ok(state)
 }
 
 /// Inspects a stopped server's directory without changing it. Must be called on a Tokio runtime.
@@ -144,14 +160,12 @@ fn inspect(
         term: offline_store.term(),
         committed: offline_store.committed(),
         written: offline_store.last_modified(),
-        jobs: state.jobs().count(),
-        active_jobs: state
-            .jobs()
-            .filter(|j| !j.record().state.is_final())
-            .count(),
+        jobs: usize::try_from(state.job_count()).unwrap_or(usize::MAX),
+        active_jobs: state.active_jobs().count(),
         sandboxes: state.sandboxes().filter(|s| !s.state.is_final()).count(),
         others: others.collect(),
     };
+    check_cold_reads(&state)?;
     Ok((survey, state))
 }
 
@@ -186,6 +200,8 @@ impl SurvivingServer {
                     None => batch.deletes.push(key.into()),
                 }
             }
+            // The state's pin would keep the store's database open.
+            drop(self.state);
             self.offline_store
                 .recover(batch)
                 .await

@@ -10,7 +10,7 @@ use prism_state::State;
 
 use crate::NodeConfig;
 use crate::error::NodeError;
-use crate::recover::stored_state;
+use crate::recover::read_stored_state;
 
 /// The subdirectory of the data directory that receives the old state.
 const BACKUP_DIR: &str = "before-joining";
@@ -40,10 +40,10 @@ pub(crate) async fn membership_unless_switching(
     let _lock = crate::joining::lock(&config.data_dir)?;
     // A standalone server has no peers to rejoin, so the token means that it should switch
     // clusters. That fails if its own was used.
-    if stored_state(&config.data_dir, STANDALONE_NUMBER)
-        .await
-        .is_ok_and(|state| state.servers().count() <= 1)
-    {
+    let servers = read_stored_state(&config.data_dir, STANDALONE_NUMBER, |state| {
+        state.servers().count()
+    });
+    if servers.await.is_ok_and(|servers| servers <= 1) {
         return move_state_aside(&config.data_dir).await.map(|()| None);
     }
     tracing::warn!(
@@ -53,7 +53,9 @@ pub(crate) async fn membership_unless_switching(
 }
 
 fn is_used(state: &State) -> bool {
-    state.jobs().next().is_some()
+    state.job_count() > 0
+        || state.agents().agent_count() > 0
+        || state.agents().types().next().is_some()
         || state.sandboxes().next().is_some()
         || state.workloads().next().is_some()
         || state.schedules().next().is_some()
@@ -67,9 +69,9 @@ fn is_used(state: &State) -> bool {
 /// # Errors
 /// Fails if the cluster was used, or its state cannot be read or moved.
 pub(crate) async fn move_state_aside(data: &Path) -> Result<(), NodeError> {
-    let state = stored_state(data, STANDALONE_NUMBER).await?;
+    let was_used = read_stored_state(data, STANDALONE_NUMBER, is_used).await?;
     let backup = data.join(BACKUP_DIR);
-    if is_used(&state) || backup.join("store").exists() {
+    if was_used || backup.join("store").exists() {
         return Err(NodeError::OwnCluster(data.display().to_string()));
     }
     let move_files = || -> io::Result<()> {

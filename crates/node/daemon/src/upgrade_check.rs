@@ -35,7 +35,7 @@ pub async fn check_members(config: &NodeConfig, me: &Membership) -> Result<(), N
             control.map_err(NodeError::Control)?.read(outdated).await
         }
         None if data.join("store/format").exists() => {
-            outdated(&recover::stored_state(data, me.number()).await?)
+            recover::read_stored_state(data, me.number(), outdated).await?
         }
         None => None,
     };

@@ -15,9 +15,7 @@ use tokio::sync::Mutex;
 use super::{MANIFEST, Manifest, backup_directory, blocking, disk_error, images};
 use crate::Operation;
 use crate::cluster_state::directory;
-use crate::cluster_state::space::BackupSpace;
-
-const MEMORY: &str = "/dev/shm";
+use crate::cluster_state::space::{BackupSpace, MEMORY};
 
 /// The thread of a cancelled backup may still be writing.
 static WRITING: Mutex<()> = Mutex::const_new(());

@@ -42,15 +42,11 @@ pub(crate) fn export<W: Write>(
     writer: &mut Writer<W>,
 ) -> Result<(), Rejection> {
     let runtime = Handle::current();
-    for (namespace, roots) in roots {
-        let (live, mut lost) = runtime.block_on(blobs.reachable(namespace, roots));
-        if let Some(error) = lost.take_if(|error| !matches!(error, BlobError::Lost(_))) {
-            return Err(error.into());
-        }
-        let mut ids = Vec::from_iter(live);
-        ids.sort_unstable();
-        for batch in ids.chunks(FULL_BATCH) {
-            for found in runtime.block_on(blobs.find(namespace, batch)) {
+    for namespace in roots.namespaces() {
+        let (mut objects, mut lost) = (blobs.live_objects(roots, namespace), None);
+        while let Some(ids) = runtime.block_on(objects.next_batch())? {
+            let find = |batch| runtime.block_on(blobs.find(namespace, batch));
+            for found in ids.chunks(FULL_BATCH).flat_map(find) {
                 match found {
                     Ok(object) => writer
                         .put(key(namespace, object.id).as_bytes(), &object.data)
@@ -60,7 +56,7 @@ pub(crate) fn export<W: Write>(
                 }
             }
         }
-        if let Some(error) = lost {
+        if let Some(error) = lost.as_ref().or(objects.lost()) {
             tracing::error!(%namespace, %error, "the backup lacks agent data that the cluster has lost");
         }
     }

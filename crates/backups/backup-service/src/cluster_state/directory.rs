@@ -15,12 +15,11 @@ use std::io::{self, BufWriter};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-use prism_agent_blobs::{BlobError, FULL_BATCH, LiveRoots, Object, ObjectId};
 use prism_control::restore::{RestoreOutcome, invalid};
 use prism_control::{Control, Digests, ReadMode, key_ids, live_roots, retained_inputs};
 use prism_protocol::{DataCall, RedactedBytes};
 use prism_secret_cipher::SealingKey;
-use prism_spec::{ContentRange, ImageRef};
+use prism_spec::ContentRange;
 use prism_state::{Origin, State};
 use prism_state_file::{BackupHeader, Writer};
 use prism_types::{Name, Rejection};
@@ -28,7 +27,7 @@ use tokio::runtime::Handle;
 
 use super::file::{copy, read_failed, write_failed};
 use super::space::BackupSpace;
-use super::{images, load, programs};
+use super::{agent_directory, images, load, programs};
 
 const STATE: &str = "state.prism";
 
@@ -70,6 +69,8 @@ pub(crate) fn back_up(
     let (pin, cluster, roots, inputs, used_keys, images) =
         runtime.block_on(ReadMode::BetweenRounds.scope(read));
     let pin = pin.map_err(|why| read_failed(&why))?;
+    let roots = runtime.block_on(control.load_roots(roots))?;
+    // This also fails if a cold record was unreadable, and the lists above are incomplete.
     runtime.block_on(control.confirm())?;
     let header = BackupHeader {
         cluster: cluster.unwrap_or_default().to_string(),
@@ -91,7 +92,12 @@ pub(crate) fn back_up(
         Vec::from_iter(keys.iter().flat_map(|it| it.0)),
     )
     .map_err(write_failed)?;
-    missing.extend(export_agents(control, &roots, &dir.join("agents"), space)?);
+    missing.extend(agent_directory::export(
+        &blobs,
+        &roots,
+        &dir.join("agents"),
+        space,
+    )?);
     drop(suspension);
     let (needed, finished) = inputs;
     let lost = export_uploads(
@@ -134,25 +140,13 @@ type PrepareState = Box<dyn FnOnce(&mut State) -> Result<(), Rejection> + Send>;
 
 /// The inputs of work that can still run, and the trees of finished jobs.
 fn inputs(state: &State) -> (prism_protocol::RetainedInputs, Digests) {
-    let (mut needed, mut finished) = (retained_inputs(state), Digests::new());
-    for job in state.jobs() {
-        let spec = job.spec();
-        let trees = if job.record().state.is_final() {
-            &mut finished
-        } else {
-            &mut needed.trees
-        };
-        trees.extend(
-            spec.project
-                .trees
-                .iter()
-                .map(|it| (spec.namespace.clone(), it.sha256.clone())),
-        );
-        if let ImageRef::Named(name) = &spec.image {
-            needed.images.insert(name.clone());
-        }
+    let mut needed = retained_inputs(state);
+    for spec in state.active_jobs().map(|job| job.spec()) {
+        let trees = spec.project.trees.iter();
+        (needed.trees).extend(trees.map(|it| (spec.namespace.clone(), it.sha256.clone())));
     }
-    (needed, finished)
+    needed.images.extend(state.job_image_names());
+    (needed, state.finished_job_trees())
 }
 
 pub(crate) fn list(dir: &Path) -> io::Result<Vec<(String, PathBuf)>> {
@@ -172,43 +166,6 @@ fn remove_others(root: &Path, kept: &BTreeSet<PathBuf>) -> io::Result<()> {
             .try_for_each(|it| fs::remove_file(it.1))?;
     }
     Ok(())
-}
-
-fn export_agents(
-    control: &Control,
-    roots: &LiveRoots,
-    root: &Path,
-    space: &BackupSpace,
-) -> Result<Vec<String>, Rejection> {
-    let (runtime, blobs) = (Handle::current(), control.blobs());
-    let (mut kept, mut missing) = (BTreeSet::new(), Vec::new());
-    for (namespace, roots) in roots {
-        let dir = root.join(namespace.as_str());
-        fs::create_dir_all(&dir).map_err(write_failed)?;
-        let path = |id: &ObjectId| dir.join(id.to_string());
-        let (live, mut lost) = runtime.block_on(blobs.reachable(namespace, roots));
-        if let Some(error) = lost.take_if(|error| !matches!(error, BlobError::Lost(_))) {
-            return Err(error.into());
-        }
-        kept.extend(live.iter().map(path));
-        let new = Vec::from_iter(live.into_iter().filter(|id| !path(id).exists()));
-        for found in new
-            .chunks(FULL_BATCH)
-            .flat_map(|batch| runtime.block_on(blobs.find(namespace, batch)))
-        {
-            match found {
-                Ok(object) => {
-                    space.admit(object.data.len()).map_err(write_failed)?;
-                    fs::write(path(&object.id), &object.data).map_err(write_failed)?;
-                }
-                Err(error @ BlobError::Lost(_)) => lost = Some(error),
-                Err(error) => return Err(error.into()),
-            }
-        }
-        missing.extend(lost.map(|_| format!("some agent data of namespace {namespace}")));
-    }
-    remove_others(root, &kept).map_err(write_failed)?;
-    Ok(missing)
 }
 
 /// Returns the trees that are unavailable.
@@ -270,26 +227,7 @@ impl DirectoryRestore {
                 ));
             }
         }
-        for (namespace, dir) in list(&self.dir.join("agents")).map_err(invalid)? {
-            let namespace: Name = namespace.parse().map_err(invalid)?;
-            for batch in list(&dir)
-                .map_err(invalid)?
-                .chunks(prism_agent_blobs::BATCH_OBJECTS)
-            {
-                let objects: Option<Vec<Object>> = batch
-                    .iter()
-                    .map(|(id, path)| {
-                        let object = Object {
-                            id: ObjectId::parse(id)?,
-                            data: fs::read(path).ok()?.into(),
-                        };
-                        object.is_intact().then_some(object)
-                    })
-                    .collect();
-                let objects = objects.ok_or_else(|| invalid("it contains damaged agent data"))?;
-                runtime.block_on(control.blobs().put_objects(&namespace, &objects))?;
-            }
-        }
+        agent_directory::import(&control.blobs(), &self.dir.join("agents"))?;
         let mut digests = Digests::new();
         for (namespace, dir) in list(&self.dir.join("uploads")).map_err(invalid)? {
             let namespace: Name = namespace.parse().map_err(invalid)?;

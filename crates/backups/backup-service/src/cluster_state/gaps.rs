@@ -12,18 +12,15 @@ fn omitted(state: &State) -> Option<String> {
             .retained_revisions()
             .map(|(_, revision)| &*revision.spec)
     };
-    let jobs = || {
-        state
-            .jobs()
-            .map(|job| &**job.spec())
-            .chain(state.scheduled_specs())
-    };
     let has_volumes = state.volumes().next().is_some()
         || state
             .nodes()
             .any(|node| !node.record().offers.managed_volumes.is_empty());
     let has_uploads = programs().any(|spec| !spec.tree_digests().is_empty())
-        || jobs().any(|spec| !spec.project.trees.is_empty());
+        || state.has_job_trees()
+        || (state.scheduled_specs()).any(|spec| !spec.project.trees.is_empty());
+    let has_outputs =
+        state.has_job_outputs() || state.scheduled_specs().any(|spec| spec.has_outputs());
     let has_keys = state.secrets().next().is_some() || state.webhooks().next().is_some();
     let kinds = [
         (has_volumes, "the contents of volumes"),
@@ -40,7 +37,7 @@ fn omitted(state: &State) -> Option<String> {
                 .any(|spec| spec.written_image().is_some()),
             "agents' images",
         ),
-        (jobs().any(|spec| spec.has_outputs()), "output files"),
+        (has_outputs, "output files"),
         (has_keys, "the keys that decrypt secrets (worker/keys)"),
     ];
     let used = Vec::from_iter(kinds.iter().filter(|kind| kind.0).map(|kind| kind.1));
@@ -55,11 +52,10 @@ pub(crate) fn backup_warning(state: &State) -> Option<String> {
 }
 
 fn agent_warnings(state: &State) -> Vec<String> {
-    let count = state
-        .agents()
-        .agents()
-        .filter(|agent| agent.can_continue())
-        .count();
+    let table = state.agents();
+    let cold = table.cold_classes().filter(|(class, _)| class.can_continue);
+    let resident = table.resident().filter(|agent| agent.can_continue());
+    let count = resident.count() + cold.map(|(_, count)| count).sum::<usize>();
     let agents = match count {
         0 => return Vec::new(),
         1 => "1 agent".to_owned(),
@@ -76,9 +72,7 @@ pub(crate) fn restore_warnings(state: &State, files: &Digests, is_file: bool) ->
     let data = omitted(state).filter(|_| is_file).map(|kinds| {
         format!("the backup omitted {kinds}; keep a copy of the old data directories, because nodes delete the files of unknown work after a week")
     });
-    let has_fences = state
-        .jobs()
-        .any(|job| job.spec().single_instance && !job.record().state.is_final());
+    let has_fences = state.active_jobs().any(|job| job.spec().single_instance);
     let fences = has_fences.then(|| {
         "restored single_instance jobs can repeat the old cluster's PRISM_FENCE values; cancel and resubmit them to get higher ones".to_owned()
     });

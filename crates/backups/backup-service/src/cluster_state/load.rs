@@ -8,7 +8,9 @@ use prism_control::restore::{
     ITEM_BYTES_MAX, RestoreOutcome, Source, VerifiedBackup, internal_error, invalid,
 };
 use prism_control::{Control, Digests};
-use prism_state::{BACKUP_PREFIXES, Origin, State, decode_blob, decode_results};
+use prism_state::{
+    BACKUP_PREFIXES, COLD_PREFIX, DataFormat, Origin, State, decode_blob, decode_results,
+};
 use prism_state_file::{Item, Reader};
 use prism_types::Rejection;
 use tokio::runtime::Handle;
@@ -30,10 +32,10 @@ pub(crate) async fn restore(
     control.read(prism_state::is_restorable).await?;
     let (blobs, own) = (control.blobs(), control.clone());
     // Nothing references the restored agent data until the last commit.
-    let _suspension = blobs.suspend_collection().await;
+    let suspension = Box::new(blobs.suspend_collection().await);
     let backup = prism_spawn::blocking(move || load(source, &own, directory));
     let backup = backup.await.unwrap_or_else(|_| Err(internal_error()))?;
-    control.restore(backup, origin).await
+    control.restore(backup, origin, suspension).await
 }
 
 /// A new server answers requests before its node, which stores agents' files, has connected.
@@ -56,7 +58,7 @@ fn load(
     let mut reader = Reader::open(&mut source).map_err(invalid)?;
     let header = reader.head().clone();
     let (mut state, mut events, mut bytes) = (Vec::new(), BTreeMap::new(), 0usize);
-    let (mut has_objects, mut files) = (false, Digests::new());
+    let (mut has_objects, mut has_cold, mut files) = (false, false, Digests::new());
     while let Some(Item { key, value }) = reader.next().map_err(invalid)? {
         if key.starts_with(blobs::PREFIX.as_bytes()) {
             blobs::decode(Item { key, value })
@@ -70,16 +72,7 @@ fn load(
             files.insert((namespace, piece.sha256));
             continue;
         }
-        let known = |prefix: &&str| key.starts_with(prefix.as_bytes());
-        if !BACKUP_PREFIXES.iter().any(known) {
-            let shown: String = String::from_utf8_lossy(&key).chars().take(100).collect();
-            return Err(invalid(format!("it contains the unexpected key {shown:?}")));
-        }
-        if key.len() + value.len() > ITEM_BYTES_MAX {
-            return Err(invalid(
-                "it contains a value that exceeds the store's size limit",
-            ));
-        }
+        check_storable(&key, &value)?;
         if key.starts_with(b"events/") {
             bytes += key.len() + value.len();
             if bytes > EVENT_BYTES_MAX {
@@ -91,11 +84,17 @@ fn load(
             decode_results(&key, &value).map_err(invalid)?;
         } else if key.starts_with(b"blobs/") {
             decode_blob(&key, &value).map_err(invalid)?;
+        } else if key.starts_with(COLD_PREFIX.as_bytes()) {
+            // The leader decodes the cold records once they are in the store.
+            has_cold = true;
         } else {
             state.push((key, value));
         }
     }
     let mut state = State::load(state).map_err(invalid)?;
+    if has_cold && state.data_format() < DataFormat::Turns {
+        return Err(invalid("its data format does not allow its cold records"));
+    }
     let is_file = directory.is_none();
     if has_objects || !files.is_empty() {
         Handle::current().block_on(wait_for_own_node(control));
@@ -112,10 +111,25 @@ fn load(
         files = directory.import(control, &mut state)?;
     }
     Ok(VerifiedBackup {
-        warnings: gaps::restore_warnings(&state, &files, is_file),
+        warnings: Box::new(move |state| gaps::restore_warnings(state, &files, is_file)),
         source,
         header,
         state,
+        has_cold,
         events,
     })
+}
+
+fn check_storable(key: &[u8], value: &[u8]) -> Result<(), Rejection> {
+    let is_known = |key: &str| BACKUP_PREFIXES.iter().any(|it| key.starts_with(it));
+    if !str::from_utf8(key).is_ok_and(is_known) {
+        let shown: String = String::from_utf8_lossy(key).chars().take(100).collect();
+        return Err(invalid(format!("it contains the unexpected key {shown:?}")));
+    }
+    if key.len() + value.len() > ITEM_BYTES_MAX {
+        return Err(invalid(
+            "it contains a value that exceeds the store's size limit",
+        ));
+    }
+    Ok(())
 }

@@ -1,6 +1,7 @@
 //! Copies the cluster's state and the objects that it refers to into a file or a directory, and
 //! reads them back. `prism-control` commits a restored state, because it is the only writer.
 
+mod agent_directory;
 mod blobs;
 pub(crate) mod directory;
 pub(crate) mod file;

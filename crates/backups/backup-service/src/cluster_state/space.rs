@@ -3,6 +3,8 @@
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
+/// A file system in memory, for backups while the data disk is full.
+pub(crate) const MEMORY: &str = "/dev/shm";
 /// Half of what the gateway reserves for accepted work, so that the store can always write.
 const DISK_RESERVE_MAX: u64 = 128 << 20;
 const MEMORY_USE_MAX: u64 = 1 << 30;
@@ -60,14 +62,21 @@ impl BackupSpace {
     }
 
     /// Wraps a file so that each write is admitted.
-    pub fn limit(&self, file: impl Write) -> impl Write {
-        LimitedWriter(self, file)
+    pub fn limit<W: Write>(&self, file: W) -> LimitedWriter<W> {
+        LimitedWriter(self.clone(), file)
     }
 }
 
-struct LimitedWriter<'a, W>(&'a BackupSpace, W);
+/// See [`BackupSpace::limit`].
+pub(crate) struct LimitedWriter<W>(BackupSpace, W);
 
-impl<W: Write> Write for LimitedWriter<'_, W> {
+impl<W> LimitedWriter<W> {
+    pub fn into_inner(self) -> W {
+        self.1
+    }
+}
+
+impl<W: Write> Write for LimitedWriter<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.0.admit(bytes.len())?;
         self.1.write(bytes)

@@ -3,6 +3,7 @@
 
 use std::fs::File;
 use std::io::{self, BufWriter, Read, Seek, Write};
+use std::path::Path;
 use std::sync::Arc;
 
 use axum::body::Body;
@@ -17,6 +18,7 @@ use prism_types::{Outcome, Reason, TokenId};
 use tokio::sync::Mutex;
 
 use crate::cluster::results::{DataResults, omitted_data_warnings};
+use crate::cluster_state::space::{BackupSpace, MEMORY};
 use crate::cluster_state::{file, gaps, load};
 use crate::{BackupService, Backups};
 
@@ -98,18 +100,22 @@ async fn back_up_to_repository(app: &App, request: &ApiRequest) -> ApiResult<Res
 }
 
 async fn backup(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
-    // The remaining space on a low disk is reserved for accepted work. Use memory instead, where
-    // the state is known to fit once.
+    // The remaining space on a low disk is reserved for accepted work, so try memory instead.
     let disk = app.config.disk.as_ref().map(|gauge| gauge.read());
-    let fits_in_memory = !app.control.has_agent_data().await;
-    let dir = match disk {
-        Some(DiskSpace::Low(_)) if fits_in_memory => "/dev/shm".into(),
-        _ => app.config.spool.clone(),
-    };
-    let sink = blocking(move || Ok(BufWriter::new(tempfile::tempfile_in(&dir)?))).await?;
-    let (summary, sink, missing) = file::back_up(&app.control, sink, &app.config.version).await?;
+    let in_memory = matches!(disk, Some(DiskSpace::Low(_))) && !app.control.has_agent_data().await;
+    let spool = app.config.spool.clone();
+    let sink = blocking(move || {
+        let (dir, space) = match in_memory {
+            true => (MEMORY.into(), BackupSpace::in_memory(Path::new(MEMORY))?),
+            false => (spool.clone(), BackupSpace::on_disk(&spool)?),
+        };
+        Ok(BufWriter::new(space.limit(tempfile::tempfile_in(dir)?)))
+    });
+    let (summary, sink, missing) =
+        file::back_up(&app.control, sink.await?, &app.config.version).await?;
     let file = blocking(move || {
-        let mut file = sink.into_inner().map_err(io::IntoInnerError::into_error)?;
+        let limited = sink.into_inner().map_err(io::IntoInnerError::into_error)?;
+        let mut file = limited.into_inner();
         file.rewind()?;
         Ok(file)
     });

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use prism_types::{AttemptCause, Outcome, Reason, Rejection, TimeMs};
 
 use super::draft::ChangeBuilder;
+use super::restore_cold::ColdCommitter;
 use crate::area::{RESTORE_ORDER, areas};
 use crate::cluster::decide::node::abandon_work;
 use crate::{
@@ -62,6 +63,9 @@ pub fn check_empty(state: &State) -> Result<(), Rejection> {
 /// Computes the records that restore a backup into the empty cluster `target`. `events` holds the
 /// backup's events by key.
 ///
+/// If `backup` reads its cold records from a store, `cold_committer` must write to that store. Cold
+/// keys that `backup` holds in memory are returned with the other records.
+///
 /// # Errors
 /// Fails if `target` is not empty or the backup's state is inconsistent.
 pub fn restore(
@@ -71,20 +75,19 @@ pub fn restore(
     source: &BackupSource,
     origin: Option<&Origin>,
     now: TimeMs,
+    cold_committer: Option<ColdCommitter>,
 ) -> Result<RestoredRecords, Rejection> {
     check_empty(target)?;
-    let inconsistent = |why: String| {
-        let message = format!("the state in the backup is inconsistent: {why}");
-        Rejection::new(Reason::Invalid, message)
-    };
     backup.check_invariants().map_err(inconsistent)?;
     let mut builder = RestoreBuilder {
         state: backup,
+        cold_committer,
         written: BTreeMap::new(),
         now,
         retried: 0,
         ended: 0,
     };
+    builder.check_jobs_readable()?;
     // An older backup must not undo this cluster's upgrade.
     builder.state.meta.data_format = builder.state.data_format().max(target.data_format());
     builder.events(events, target);
@@ -95,7 +98,13 @@ pub fn restore(
     }
     builder.emit_restored_event(source, origin);
     builder.state.check_invariants().map_err(inconsistent)?;
+    builder.commit_cold()?;
     Ok(builder.finish())
+}
+
+pub(crate) fn inconsistent(why: String) -> Rejection {
+    let message = format!("the state in the backup is inconsistent: {why}");
+    Rejection::new(Reason::Invalid, message)
 }
 
 /// Describes the records that make a cluster unfit for a restore.
@@ -113,6 +122,7 @@ impl RestoreConflicts {
 
 pub(crate) struct RestoreBuilder {
     pub state: State,
+    pub(super) cold_committer: Option<ColdCommitter>,
     /// Results and events, which are not part of `State`. `None` deletes the key.
     written: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
     pub now: TimeMs,
@@ -147,7 +157,11 @@ impl RestoreBuilder {
         self.written.insert(key.into_bytes(), None);
     }
 
-    pub fn apply(&mut self, changes: Vec<Change>) {
+    pub fn apply(&mut self, mut changes: Vec<Change>) {
+        // Changes that move records come from a decision or from cooling, and are complete.
+        if !changes.iter().any(|it| matches!(it, Change::Cold(_))) {
+            self.state.warm_changed(&mut changes);
+        }
         self.state.apply(&changes);
         let store_only = changes.iter().filter(|change| {
             let events = matches!(
@@ -225,7 +239,7 @@ impl RestoreBuilder {
         RestoredRecords {
             first,
             last,
-            jobs: u32::try_from(self.state.jobs.len()).unwrap_or(u32::MAX),
+            jobs: u32::try_from(self.state.job_count()).unwrap_or(u32::MAX),
             retried: self.retried,
             ended: self.ended,
             events: u32::try_from(events).unwrap_or(u32::MAX),

@@ -1,11 +1,14 @@
 //! Tests backups during writes, the atomicity of interrupted restores and the rejection of
 //! malformed backups.
 
+mod cold;
+
 use std::collections::BTreeSet;
 use std::io::Cursor;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt;
 use prism_control::Control;
 use prism_control::restore::RestoreOutcome;
 use prism_spec::{ImageRef, IsolationSpec, JobSpec, Work};
@@ -168,7 +171,11 @@ async fn a_backup_is_consistent_during_concurrent_writes() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_interrupted_restore_is_all_or_nothing() {
-    let (_old, bytes) = cluster_with_backup().await;
+    check_interruptions(&cluster_with_backup().await.1).await;
+}
+
+/// Fails a restore at each of its commits in turn. The backup has three jobs.
+async fn check_interruptions(bytes: &[u8]) {
     let mut completed = 0;
     for commits in 0..30 {
         let inner = FakeStore::default();
@@ -179,7 +186,7 @@ async fn an_interrupted_restore_is_all_or_nothing() {
         let failing = inner.peer_handle();
         failing.reject_commits(commits, StoreError::Stopped("broke".into()));
         let control = start_leader(Arc::new(failing)).await;
-        let outcome = restore(&control, &bytes).await;
+        let outcome = restore(&control, bytes).await;
         let again = start_leader(Arc::new(inner.clone())).await;
         assert_eq!(again.read(State::cluster).await, cluster);
         assert_eq!(again.read(|s| s.tokens().count()).await, 1);
@@ -232,6 +239,20 @@ async fn a_restored_cluster_serves_reads_and_writes() {
     assert!(Reader::open(&again[..]).unwrap().check().unwrap().items > 9);
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn blobs_stay_protected_when_the_caller_of_a_restore_leaves() {
+    let (_old, bytes) = cluster_with_backup().await;
+    let store = FakeStore::default();
+    let control = start_leader(Arc::new(store.clone())).await;
+    let paused = store.pause_next_commit();
+    let _resume = tokio::select! {
+        outcome = restore(&control, &bytes) => panic!("{outcome:?}"),
+        resume = paused => resume.unwrap(),
+    };
+    let blobs = control.blobs();
+    assert!(blobs.suspend_collection().now_or_never().is_none());
+}
+
 fn backup_of(items: &[(&str, &[u8])]) -> Vec<u8> {
     let header = BackupHeader {
         cluster: "x".into(),
@@ -271,6 +292,7 @@ async fn hostile_backups_are_refused_and_change_nothing() {
             backup_of(&[("joins/01k8z3v6m0000000000000000a", b"x")]),
         ),
         ("the marker", backup_of(&[("restoring", b"1")])),
+        ("cold keys in an old format", backup_of(&[("cold/x", b"")])),
         ("another key", backup_of(&[("zebra", b"1")])),
         ("meta of nonsense", backup_of(&[("meta", b"\x01\xff\xff")])),
         (

@@ -9,7 +9,7 @@ use crate::end::{self, EndError};
 
 /// The entries that a node creates in its data directory, which may be a mount point with unrelated
 /// files. `format` identifies the directory, so it is removed last.
-const NODE_ENTRIES: [&str; 25] = [
+const NODE_ENTRIES: [&str; 26] = [
     "worker",
     "images",
     "supervisor",
@@ -19,6 +19,7 @@ const NODE_ENTRIES: [&str; 25] = [
     "stack-sources",
     "store",
     "store.json",
+    "etcd-cache",
     "stored",
     "before-joining",
     "add-context",

@@ -40,6 +40,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(2);
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(2);
 /// The file that holds the [`BackendMarker`].
 pub const MARKER_FILE: &str = "store.json";
+/// The directory of the database that holds a copy of etcd's disk keys.
+const CACHE_DIR: &str = "etcd-cache";
 
 /// Identifies the external cluster state that a data directory belongs to.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -173,6 +175,7 @@ impl EtcdBackend {
         let mut settings = etcd.clone();
         settings.name = me.name.to_string();
         settings.address = starting.advertised.clone().unwrap_or_default();
+        settings.database_dir = Some(data.join(CACHE_DIR));
         let store = prism_etcd::open(settings).await.map_err(NodeError::Etcd)?;
         let opened =
             Self::from_store(config, etcd, starting, saved_marker, me, store.clone()).await;

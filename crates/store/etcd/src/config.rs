@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use prism_store::HistoryLimits;
+use prism_store_disk::DiskLimits;
 
 /// Settings for a store backed by an etcd cluster.
 #[derive(Clone, Debug)]
@@ -18,6 +19,11 @@ pub struct Config {
     pub address: String,
     /// How much history is available to reads and watches.
     pub window: HistoryLimits,
+    /// The directory for the database of disk keys. Only this store may use it. With `None`, those
+    /// keys and their tombstones stay in memory, which suits only a short-lived store.
+    pub database_dir: Option<PathBuf>,
+    /// Limits on the memory that disk keys use.
+    pub disk_limits: DiskLimits,
     /// How long leadership lasts after the leader's last contact with etcd. Whole seconds, at least 2.
     pub lease: Duration,
     /// Timeout of one call to one member.
@@ -43,6 +49,8 @@ impl Config {
             name: "another server".to_owned(),
             address: String::new(),
             window: HistoryLimits::default(),
+            database_dir: None,
+            disk_limits: DiskLimits::default(),
             lease: Duration::from_secs(5),
             timeout: Duration::from_secs(3),
             request_bytes: 1024 * 1024,

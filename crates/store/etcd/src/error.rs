@@ -2,6 +2,8 @@
 
 use std::path::PathBuf;
 
+use prism_store_disk::DatabaseFault;
+
 /// Why the etcd store could not be opened. The attempt changed nothing.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -54,6 +56,9 @@ pub enum OpenError {
         /// The newest supported format version.
         known: u8,
     },
+    /// The local copy of the disk keys cannot be written.
+    #[error("cannot copy the state from etcd: {0}")]
+    Database(#[from] DatabaseFault),
     /// The prefix contains data that Prism did not write.
     #[error(
         "{key} in etcd contains unexpected data: {why}; the store was not opened; \

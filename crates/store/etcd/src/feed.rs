@@ -8,7 +8,7 @@ use prism_store::{Batch, Key};
 
 use crate::client::RetryBackoff;
 use crate::engine::{Engine, FeedMode, HeldLeadership, LeaderRecord};
-use crate::error::CallError;
+use crate::error::{CallError, RejectionKind};
 use crate::json::{self, EtcdPair, Event, Line, WatchResponse};
 use crate::layout::{HeadOperation, KeyContent, StagedCommit, decode_value};
 use crate::load::{self, LoadError, read_chunks, read_staged_changes};
@@ -28,7 +28,10 @@ enum WatchEnd {
 impl From<LoadError> for WatchEnd {
     fn from(error: LoadError) -> Self {
         match error {
-            LoadError::Call(fault) => Self::Behind(fault.to_string()),
+            LoadError::Call(fault) if fault.kind() == Some(RejectionKind::Compacted) => {
+                Self::Behind(fault.to_string())
+            }
+            LoadError::Call(fault) => Self::Broken(fault.to_string()),
             LoadError::Open(error) => Self::Fatal(error.to_string()),
         }
     }
@@ -38,13 +41,21 @@ impl From<LoadError> for WatchEnd {
 pub(crate) async fn run(engine: Arc<Engine>) {
     let mut modes = engine.mode.subscribe();
     let mut backoff = RetryBackoff::default();
+    let mut stalled_at = None;
     loop {
         let mode = *modes.borrow_and_update();
         let before = engine.mirror.version();
         let end = tokio::select! {
             // The channel cannot close, because `engine` owns the sender.
             _ = modes.changed() => continue,
-            () = engine.restart_feed.notified() => WatchEnd::Behind("the watch has stalled".to_owned()),
+            () = engine.restart_feed.notified() => {
+                // A reload reads the whole state, so it waits until a new watch has stalled too.
+                let (why, version) = ("the watch has stalled".to_owned(), engine.mirror.version());
+                match stalled_at.replace(version) == Some(version) {
+                    true => WatchEnd::Behind(why),
+                    false => WatchEnd::Broken(why),
+                }
+            }
             end = follow(&engine, mode) => end,
         };
         if engine.mirror.version() > before {
@@ -58,6 +69,8 @@ pub(crate) async fn run(engine: Arc<Engine>) {
                     engine.mirror.stop(why);
                     return;
                 }
+                // A long reload looks like a stalled watch.
+                stalled_at = None;
             }
             WatchEnd::Fatal(why) => {
                 engine.mirror.stop(why);
@@ -69,7 +82,7 @@ pub(crate) async fn run(engine: Arc<Engine>) {
 }
 
 /// Catches up by reading from etcd when the watch cannot resume. An error stops the store.
-async fn resync(engine: &Engine, mode: FeedMode) -> Result<(), String> {
+async fn resync(engine: &Arc<Engine>, mode: FeedMode) -> Result<(), String> {
     if mode == FeedMode::Lead {
         // Pick up any leader change that was in flight when the watch ended.
         if let Err(fault) = poll_leader_and_version(engine).await {
@@ -77,9 +90,15 @@ async fn resync(engine: &Engine, mode: FeedMode) -> Result<(), String> {
         }
         return Ok(());
     }
-    let window = engine.mirror.window();
-    match load::state(&engine.client, &engine.layout, window).await {
-        Ok((table, position)) => engine.mirror.replace(table, position),
+    let mirror = &engine.mirror;
+    let (window, home, began_at) = (mirror.window(), mirror.tiers.home(), mirror.version());
+    match load::state(&engine.client, &engine.layout, window, home).await {
+        Ok((table, position)) => {
+            let engine = Arc::clone(engine);
+            let replace = move || engine.mirror.replace(table, position, began_at);
+            let replaced = prism_spawn::blocking(replace).await;
+            replaced.map_err(|error| error.to_string())?
+        }
         Err(LoadError::Open(error)) => Err(error.to_string()),
         Err(LoadError::Call(fault)) => {
             tracing::warn!(%fault, "cannot read the state from etcd; retrying");
@@ -228,7 +247,9 @@ impl RevisionEvents {
             return Ok(());
         }
         let entry = entry(engine, &pair, pairs).await?;
-        match engine.mirror.apply(pair.mod_revision, &entry) {
+        let outcome = engine.mirror.apply(pair.mod_revision, &entry);
+        engine.mirror.tiers.make_room().await;
+        match outcome {
             ApplyOutcome::Applied => Ok(()),
             ApplyOutcome::Gap => Err(WatchEnd::Behind(
                 "entries are missing from the watch".to_owned(),

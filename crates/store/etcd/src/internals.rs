@@ -1,6 +1,7 @@
 //! Private items that this crate's tests use. Other crates must not use them.
 
 pub use crate::client::Client;
+pub use crate::database::prepare_home;
 pub use crate::engine::{Engine, FeedMode, HeldLeadership};
 pub use crate::error::{CallError, RejectionKind};
 pub use crate::group::CommitGroup;
@@ -16,3 +17,4 @@ pub use crate::layout::{
 };
 pub use crate::load::{LoadError, state};
 pub use crate::mirror::{ApplyOutcome, Entry, Mirror, Position};
+pub use crate::pages::PageCursor;

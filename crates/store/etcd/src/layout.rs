@@ -69,11 +69,6 @@ impl Layout {
         rest.split_once('/').map(|(id, _)| id)
     }
 
-    /// The start and end of the etcd range that holds all store keys.
-    pub(crate) fn all_keys(&self) -> (Vec<u8>, Vec<u8>) {
-        prefix_range(&self.keys)
-    }
-
     pub(crate) fn all_chunks(&self) -> (Vec<u8>, Vec<u8>) {
         prefix_range(&self.chunks)
     }

@@ -1,13 +1,14 @@
 //! Store backend for an external etcd cluster.
 //!
 //! [`EtcdStore`] batches commits into transactions conditional on the `leader` and `head` keys, so
-//! retries apply at most once. Followers receive them through a watch. Reads use an in-memory
+//! retries apply at most once. Followers receive them through a watch. Reads use a local
 //! mirror, which is checked against etcd before reading the latest state.
 
 #![forbid(unsafe_code)]
 
 mod client;
 mod config;
+mod database;
 mod engine;
 mod error;
 mod feed;
@@ -22,6 +23,7 @@ mod layout;
 mod lead;
 mod load;
 mod mirror;
+mod pages;
 mod propose;
 mod queue;
 mod store;

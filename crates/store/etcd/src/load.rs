@@ -1,19 +1,23 @@
 //! Loads the full state at one etcd revision, at startup or when a watch cannot resume.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use prism_store::{HistoryLimits, Key, Revision, Table, Value};
+use prism_store::{HistoryLimits, Key, Revision, Value};
+use prism_store_disk::{DatabaseHome, LoadedTable, TableLoader};
 use prism_types::Fence;
 
 use crate::client::Client;
+use crate::database::blocking;
 use crate::error::{CallError, OpenError, RejectionKind};
 use crate::json::{self, EtcdPair, RangeResponse};
 use crate::layout::{
-    Change, ChunkSet, FORMAT, HeadRecord, KeyContent, Layout, StagedCommit, decode_value,
-    prefix_range,
+    Change, ChunkSet, FORMAT, HeadRecord, KeyContent, Layout, StagedCommit, StoredValue,
+    decode_value, prefix_range,
 };
 use crate::mirror::Position;
+use crate::pages::PageCursor;
 
 /// How long a failing read is retried.
 pub(crate) const READ_RETRY_TIMEOUT: Duration = Duration::from_secs(10);
@@ -35,6 +39,12 @@ pub enum LoadError {
 impl From<CallError> for LoadError {
     fn from(fault: CallError) -> Self {
         Self::Call(fault)
+    }
+}
+
+impl From<OpenError> for LoadError {
+    fn from(error: OpenError) -> Self {
+        Self::Open(error)
     }
 }
 
@@ -78,15 +88,16 @@ pub(crate) async fn read_key(
     Ok((found.header.revision, found.kvs.into_iter().next()))
 }
 
-/// Loads the whole state.
+/// Loads the whole state. Disk keys go into a new database in `home`, one page at a time.
 pub async fn state(
     client: &Client,
     layout: &Layout,
     window: HistoryLimits,
-) -> Result<(Table, Position), LoadError> {
+    home: &DatabaseHome,
+) -> Result<(LoadedTable, Position), LoadError> {
     let mut tries = 0;
     loop {
-        match try_load(client, layout, window).await {
+        match try_load(client, layout, window, home).await {
             Err(LoadError::Call(fault))
                 if fault.kind() == Some(RejectionKind::Compacted) && tries < RESTARTS_MAX =>
             {
@@ -101,7 +112,8 @@ async fn try_load(
     client: &Client,
     layout: &Layout,
     window: HistoryLimits,
-) -> Result<(Table, Position), LoadError> {
+    home: &DatabaseHome,
+) -> Result<(LoadedTable, Position), LoadError> {
     let (etcd_revision, head) = read_key(client, &layout.head).await?;
     let mut position = Position {
         etcd_revision,
@@ -111,49 +123,82 @@ async fn try_load(
         position.version = pair.version;
         position.head = decode_head(pair)?;
     }
-    let latest = &position.head;
-    let mut table = Table::restored(window, Revision(latest.revision), Fence(latest.fence));
-    let mut items = std::collections::BTreeMap::new();
-    let (mut from, end) = layout.all_keys();
-    let mut limit = FIRST_PAGE_KEYS;
-    loop {
-        let body = json::range(&(from, end.clone()), etcd_revision, limit, false);
+    // A staged commit overrides the keys, which may have only a part of it.
+    let mut staged = BTreeMap::new();
+    if let Some(stage) = &position.head.pending {
+        for Change { key, to } in read_staged_changes(client, layout, stage, etcd_revision).await? {
+            let (revision, content) = (stage.revision, to);
+            staged.insert(key, StoredValue { revision, content });
+        }
+    }
+    let (revision, fence) = (Revision(position.head.revision), Fence(position.head.fence));
+    let mut load = StateLoad {
+        client,
+        layout,
+        position,
+        loader: TableLoader::new(home, window, revision, fence),
+    };
+    let (mut cursor, mut limit) = (PageCursor::new(layout.key(b"")), FIRST_PAGE_KEYS);
+    while let Some(range) = cursor.range() {
+        let body = json::range(&range, etcd_revision, limit, false);
         let page: RangeResponse = client
             .call_with_retries("/v3/kv/range", body, READ_RETRY_TIMEOUT)
             .await?;
-        let bytes: usize = page.kvs.iter().map(|pair| pair.value.len() + 64).sum();
-        let Some(last) = page.kvs.last() else { break };
-        from = [&last.key[..], &[0]].concat();
-        limit = (PAGE_BYTES * page.kvs.len() / bytes).clamp(1, PAGE_KEYS_MAX);
-        for pair in page.kvs {
-            let name = layout.store_key(&pair.key).unwrap_or_default();
-            let found = decode_value(&pair.value).map_err(|why| foreign(&pair.key, why))?;
-            items.insert(Key::from(name), (found.revision, found.content));
-        }
-        if !page.more {
-            break;
-        }
-    }
-    if let Some(stage) = &position.head.pending {
-        for change in read_staged_changes(client, layout, stage, etcd_revision).await? {
-            match change.to {
-                KeyContent::Gone => items.remove(&change.key),
-                content => items.insert(change.key, (stage.revision, content)),
-            };
-        }
-    }
-    for (key, (revision, content)) in items {
-        let value = match content {
-            KeyContent::Value(value) => value,
-            KeyContent::Parts(chunks) => {
-                position.chunked.insert(key.clone(), chunks);
-                read_chunks(client, layout, &chunks, etcd_revision).await?
+        match page.kvs.first().zip(page.kvs.last()).filter(|_| page.more) {
+            Some((first, last)) => {
+                cursor.continue_after(&first.key, &last.key);
+                let bytes: usize = page.kvs.iter().map(|pair| pair.value.len() + 64).sum();
+                limit = (PAGE_BYTES * page.kvs.len() / bytes).clamp(1, PAGE_KEYS_MAX);
             }
-            KeyContent::Gone => continue,
-        };
-        table.load(key, value, Revision(revision));
+            None => cursor.finish_range(),
+        }
+        let mut items = Vec::new();
+        for pair in page.kvs {
+            let key = Key::from(layout.store_key(&pair.key).unwrap_or_default());
+            let found = decode_value(&pair.value).map_err(|why| foreign(&pair.key, why))?;
+            items.extend((!staged.contains_key(&key)).then_some((key, found)));
+        }
+        load = load.add(items).await?;
     }
-    Ok((table, position))
+    let StateLoad {
+        position, loader, ..
+    } = load.add(Vec::from_iter(staged)).await?;
+    Ok((blocking(move || loader.finish()).await?, position))
+}
+
+/// A load in progress.
+struct StateLoad<'a> {
+    client: &'a Client,
+    layout: &'a Layout,
+    position: Position,
+    loader: TableLoader,
+}
+
+impl StateLoad<'_> {
+    async fn add(mut self, items: Vec<(Key, StoredValue)>) -> Result<Self, LoadError> {
+        let mut values = Vec::with_capacity(items.len());
+        for (key, StoredValue { revision, content }) in items {
+            let value = match content {
+                KeyContent::Value(value) => value,
+                KeyContent::Parts(chunks) => {
+                    self.position.chunked.insert(key.clone(), chunks);
+                    let at = self.position.etcd_revision;
+                    read_chunks(self.client, self.layout, &chunks, at).await?
+                }
+                KeyContent::Gone => continue,
+            };
+            values.push((key, value, Revision(revision)));
+        }
+        let mut loader = self.loader;
+        self.loader = blocking(move || {
+            for (key, value, revision) in values {
+                loader.load(key, Some(value), revision)?;
+            }
+            Ok(loader)
+        })
+        .await?;
+        Ok(self)
+    }
 }
 
 /// Reassembles a chunked value as of an etcd revision.

@@ -1,4 +1,4 @@
-//! In-memory copy of the state in etcd. Applies local and watched entries in order, exactly once, without I/O.
+//! The local copy of the state in etcd. Applies local and watched entries in order, exactly once, in memory.
 //!
 //! An entry is one etcd transaction, which also rewrites the `head` key. A fence is a fencing token
 //! that increases with each new leader.
@@ -7,7 +7,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use parking_lot::{Mutex, MutexGuard};
-use prism_store::{Batch, HistoryLimits, Key, Revision, SharedTable, Table};
+use prism_store::{Batch, HistoryLimits, Key, Revision, SharedTable};
+use prism_store_disk::{DatabaseHome, LoadedTable, TieredTable};
 use prism_types::Fence;
 use tokio::sync::watch;
 
@@ -55,11 +56,13 @@ pub enum ApplyOutcome {
     Gap,
 }
 
-/// The in-memory copy of the state in etcd.
+/// The local copy of the state in etcd.
 #[derive(Debug)]
 pub struct Mirror {
     #[doc(hidden)]
     pub table: Arc<SharedTable>,
+    /// Moves the table's disk keys into the database.
+    pub(crate) tiers: Arc<TieredTable>,
     position: Mutex<Position>,
     recent: Mutex<VecDeque<(i64, WriteId)>>,
     /// Publishes the number of applied entries to waiters.
@@ -71,11 +74,18 @@ pub struct Mirror {
 
 impl Mirror {
     #[doc(hidden)]
-    pub fn new(window: HistoryLimits, table: Table, position: Position) -> Self {
+    pub fn new(
+        window: HistoryLimits,
+        home: DatabaseHome,
+        table: LoadedTable,
+        position: Position,
+    ) -> Self {
+        let tiers = TieredTable::new(home, table);
         Self {
             applied: watch::Sender::new(position.version),
-            fences: watch::Sender::new(table.fence().0),
-            table: SharedTable::new(table),
+            fences: watch::Sender::new(position.head.fence),
+            table: Arc::clone(tiers.table()),
+            tiers,
             position: Mutex::new(position),
             recent: Mutex::default(),
             window,
@@ -184,9 +194,19 @@ impl Mirror {
         found.map(|(_, stamp)| *stamp)
     }
 
-    /// Replaces the mirror with a reloaded state. Fails if that state is older, which means that etcd was rolled back.
-    pub fn replace(&self, fresh: Table, position: Position) -> Result<(), String> {
+    /// Replaces the mirror with a state whose load began when the mirror had `began_at` entries. Blocks.
+    /// Fails if that state is older, which means that etcd was rolled back.
+    pub fn replace(
+        &self,
+        fresh: LoadedTable,
+        position: Position,
+        began_at: i64,
+    ) -> Result<(), String> {
         let mut mirrored = self.lock();
+        if (began_at..mirrored.version).contains(&position.version) {
+            // This server became the leader during the load, and has written newer entries.
+            return Ok(());
+        }
         let (current, new) = (mirrored.head.revision, position.head.revision);
         if position.version < mirrored.version
             || new < current
@@ -202,10 +222,11 @@ impl Mirror {
         }
         let (version, fence) = (position.version, position.head.fence);
         *mirrored = position;
-        self.table.update(|table| *table = fresh);
+        let retired = self.tiers.replace(fresh);
         drop(mirrored);
         self.invalidate_fences(fence);
         self.applied.send_replace(version);
+        retired.remove();
         Ok(())
     }
 

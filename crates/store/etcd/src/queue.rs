@@ -72,6 +72,7 @@ pub(crate) async fn run(engine: Arc<Engine>, mut jobs: mpsc::Receiver<Job>) {
                         }
                     },
                 }
+                engine.mirror.tiers.make_room().await;
             }
         }
     }

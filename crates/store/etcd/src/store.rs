@@ -18,14 +18,14 @@ use crate::layout::Layout;
 use crate::lead::AbortOnDrop;
 use crate::mirror::Mirror;
 use crate::queue::{self, Job};
-use crate::{Config, feed, group, load};
+use crate::{Config, database, feed, group, load};
 
 /// A store on an etcd cluster. Dropping it without [`EtcdStore::close`] is safe for the data; its leadership then ends
 /// with its lease.
 pub struct EtcdStore {
     engine: Arc<Engine>,
     jobs: mpsc::Sender<Job>,
-    _tasks: [AbortOnDrop; 3],
+    _tasks: [AbortOnDrop; 4],
 }
 
 impl std::fmt::Debug for EtcdStore {
@@ -41,23 +41,26 @@ impl std::fmt::Debug for EtcdStore {
 ///
 /// # Errors
 /// Fails without changing anything if the configuration is invalid, etcd is unreachable, too old or
-/// rejects the request, or the stored data is unrecognised.
+/// rejects the request, the stored data is unrecognised, or the local database cannot be written.
 pub fn open(config: Config) -> BoxFuture<'static, Result<Arc<EtcdStore>, OpenError>> {
     Box::pin(async move {
         validate_config(&config)?;
         let client = Client::new(&config)?;
         health::check_version(&health::version(&client).await?)?;
         let layout = Layout::new(&config.prefix);
-        let (table, position) = load::state(&client, &layout, config.window).await?;
+        let settings = config.clone();
+        let (home, faults) = database::blocking(move || database::prepare_home(&settings)).await?;
+        let (table, position) = load::state(&client, &layout, config.window, &home).await?;
         let (_, leader) = load::read_key(&client, &layout.leader).await?;
         let record =
             leader.and_then(|pair| serde_json::from_slice::<LeaderRecord>(&pair.value).ok());
-        let mirror = Mirror::new(config.window, table, position);
+        let mirror = Mirror::new(config.window, home, table, position);
         let engine = Arc::new(Engine::new(client, config, mirror, record));
         let (jobs, inbox) = mpsc::channel(queue::CAPACITY);
         let tasks = [
             prism_spawn::task(feed::run(Arc::clone(&engine))),
             prism_spawn::task(health::run(Arc::clone(&engine))),
+            prism_spawn::task(database::stop_on_fault(Arc::clone(&engine), faults)),
             prism_spawn::task(serve(Arc::clone(&engine), inbox)),
         ];
         Ok(Arc::new(EtcdStore {
@@ -176,7 +179,7 @@ impl EtcdStore {
     }
 
     /// Stops the store and releases leadership, so that another server can take over immediately.
-    /// Acknowledged commits are in etcd, and pending ones fail.
+    /// Acknowledged commits are in etcd, and pending ones fail. The local database is removed.
     pub fn close(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             let running = self.engine.mirror.table.check_running().is_ok();
@@ -188,6 +191,9 @@ impl EtcdStore {
                 self.jobs.closed().await;
             }
             self.engine.resign().await;
+            let tiers = Arc::clone(&self.engine.mirror.tiers);
+            // The next start removes a file that remains.
+            let _ = prism_spawn::blocking(move || tiers.retire().remove()).await;
         })
     }
 }

@@ -6,6 +6,7 @@ mod kit;
 
 mod conformance;
 mod crash;
+mod disk_keys;
 mod large;
 mod leaders;
 mod limits;

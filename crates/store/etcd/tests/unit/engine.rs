@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use prism_etcd::internals::{
     BatchEncoding, Change, ChunkSet, Client, Engine, Entry, FeedMode, HeadOperation, Layout,
-    Mirror, Operations, Position, StagedCommit, state as load_state, value_header,
+    Mirror, Operations, StagedCommit, prepare_home, state as load_state, value_header,
 };
 use prism_etcd::{Config, open};
-use prism_store::{Batch, KeyRange, Revision, Table};
+use prism_store::{Batch, KeyRange, Revision};
 use prism_types::Fence;
 
 use crate::kit;
@@ -16,9 +16,11 @@ use crate::kit;
 async fn engine(config: &Config) -> Arc<Engine> {
     let client = Client::new(config).unwrap();
     let layout = Layout::new(&config.prefix);
-    let (table, position): (Table, Position) =
-        load_state(&client, &layout, config.window).await.unwrap();
-    let mirror = Mirror::new(config.window, table, position);
+    let home = prepare_home(config).unwrap().0;
+    let (table, position) = load_state(&client, &layout, config.window, &home)
+        .await
+        .unwrap();
+    let mirror = Mirror::new(config.window, home, table, position);
     Arc::new(Engine::new(client, config.clone(), mirror, None))
 }
 

@@ -1,7 +1,11 @@
 //! Tests of the `mirror` module.
 
-use prism_etcd::internals::{ApplyOutcome, Entry, HeadOperation, HeadRecord, Mirror, Position};
+use prism_etcd::Config;
+use prism_etcd::internals::{
+    ApplyOutcome, Entry, HeadOperation, HeadRecord, Mirror, Position, prepare_home,
+};
 use prism_store::{Batch, HistoryLimits, Revision, Table};
+use prism_store_disk::LoadedTable;
 
 fn entry(version: i64, revision: u64, operation: HeadOperation) -> Entry {
     let batches = match operation {
@@ -23,8 +27,7 @@ fn entry(version: i64, revision: u64, operation: HeadOperation) -> Entry {
 
 #[test]
 fn entries_apply_once_in_order_and_gaps_are_detected() {
-    let window = HistoryLimits::default();
-    let mirror = Mirror::new(window, Table::new(window), Position::default());
+    let mirror = mirror_at(Position::default());
     assert_eq!(
         mirror.apply(5, &entry(1, 0, HeadOperation::Granted)),
         ApplyOutcome::Applied
@@ -55,27 +58,40 @@ fn entries_apply_once_in_order_and_gaps_are_detected() {
     assert_eq!(mirror.etcd_revision(), 20);
 }
 
-#[test]
-fn an_etcd_rollback_is_detected() {
-    let window = HistoryLimits::default();
-    let position = |version, revision| Position {
+fn position(version: i64, revision: u64) -> Position {
+    Position {
         version,
         head: HeadRecord {
             revision,
             ..HeadRecord::default()
         },
         ..Position::default()
-    };
-    let mirror = Mirror::new(window, Table::new(window), position(9, 8));
-    let error = mirror
-        .replace(Table::new(window), position(7, 6))
-        .unwrap_err();
+    }
+}
+
+fn empty() -> LoadedTable {
+    Table::new(HistoryLimits::default()).into()
+}
+
+fn mirror_at(position: Position) -> Mirror {
+    let config = Config::new(["http://127.0.0.1:1"]);
+    let home = prepare_home(&config).unwrap().0;
+    Mirror::new(config.window, home, empty(), position)
+}
+
+#[test]
+fn an_etcd_rollback_is_detected() {
+    let mirror = mirror_at(position(9, 8));
+    let error = mirror.replace(empty(), position(7, 6), 9).unwrap_err();
     assert!(error.contains("older backup"), "{error}");
-    assert!(
-        mirror
-            .replace(Table::new(window), Position::default())
-            .is_err()
-    );
-    assert!(mirror.replace(Table::new(window), position(11, 10)).is_ok());
+    assert!(mirror.replace(empty(), Position::default(), 9).is_err());
+    assert!(mirror.replace(empty(), position(11, 10), 9).is_ok());
     assert_eq!(mirror.version(), 11);
+}
+
+#[test]
+fn a_reload_that_the_mirror_has_overtaken_is_discarded() {
+    let mirror = mirror_at(position(9, 8));
+    assert!(mirror.replace(empty(), position(7, 6), 7).is_ok());
+    assert_eq!(mirror.version(), 9);
 }

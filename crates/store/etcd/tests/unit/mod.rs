@@ -8,3 +8,4 @@ mod http;
 mod json;
 mod layout;
 mod mirror;
+mod pages;

@@ -423,6 +423,11 @@ impl AgentRecord {
         self.budget.as_ref()?.reached(&self.usage)
     }
 
+    /// When a top-level agent finished, unless it is being deleted.
+    pub(crate) fn retained_since(&self) -> Option<TimeMs> {
+        (self.parent.is_none() && self.is_finished() && !self.deleting).then_some(self.updated)
+    }
+
     /// When a tick must next process this agent.
     pub(crate) fn next_timer(&self) -> Option<TimeMs> {
         let run = self.run.as_deref().filter(|run| !run.stopping);

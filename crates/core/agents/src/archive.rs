@@ -56,7 +56,7 @@ impl JournalArchive {
 }
 
 impl AgentTable {
-    /// Idle agents with records to archive, and from when, earliest first.
+    /// Idle resident agents with records to archive, and from when, earliest first.
     pub fn archive_candidates(&self) -> impl Iterator<Item = (TimeMs, AgentId)> {
         self.archivable.iter().copied()
     }

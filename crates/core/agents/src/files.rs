@@ -55,8 +55,7 @@ impl AgentRecord {
 impl AgentTable {
     /// The total size of the saved directories in a namespace.
     pub fn directory_bytes(&self, namespace: &Name) -> u64 {
-        self.namespaces
-            .get(namespace)
-            .map_or(0, |entry| entry.directory_bytes)
+        let resident = self.namespaces.get(namespace);
+        resident.map_or(0, |entry| entry.directory_bytes) + self.cold.saved_bytes(namespace)
     }
 }

@@ -1,6 +1,7 @@
 //! Consistency checks for tests and the simulation.
 
 use std::collections::BTreeMap;
+use std::ops::Bound::Unbounded;
 
 use crate::{
     AgentPhase, AgentRecord, AgentTable, RecordCounts, SharedKey, StepRecord, StepState, StepWait,
@@ -14,20 +15,31 @@ fn first_broken<const N: usize>(rules: [(bool, &'static str); N]) -> Result<(), 
 }
 
 impl AgentTable {
-    /// Checks every invariant, reading the whole table.
+    /// Checks every invariant of the resident agents. See also [`Self::check_cold`].
     ///
     /// # Errors
     /// Describes the first violation.
     pub fn check(&self) -> Result<(), String> {
+        self.check_records(self)?;
+        let mut loaded = Self::load(self.records());
+        loaded.cold = self.cold.clone();
+        if loaded != *self {
+            return Err("the agent indexes differ from the records".into());
+        }
+        Ok(())
+    }
+
+    /// Checks the agents that are resident in `home`: this table, or that of one of its cold agents.
+    pub(crate) fn check_records(&self, home: &Self) -> Result<(), String> {
         let mut counts: BTreeMap<_, RecordCounts> = BTreeMap::new();
-        for record in self.records() {
+        for record in home.records() {
             if let Some(id) = record.key().agent() {
-                self.agent(id)
+                home.resident_agent(id)
                     .ok_or_else(|| format!("{} has no agent", record.key()))?;
                 counts.entry(id).or_default().add(Some(&record), 1);
             }
         }
-        for agent in self.agents() {
+        for agent in home.resident() {
             self.check_agent(agent, counts[&agent.id])
                 .map_err(|problem| format!("agent {}: {problem}", agent.name))?;
             for step in self.steps(agent.id) {
@@ -35,9 +47,6 @@ impl AgentTable {
                     format!("step {} of {}: {problem}", step.name, agent.name)
                 })?;
             }
-        }
-        if Self::load(self.records()) != *self {
-            return Err("the agent indexes differ from the records".into());
         }
         Ok(())
     }
@@ -47,7 +56,7 @@ impl AgentTable {
         agent: &AgentRecord,
         mut counts: RecordCounts,
     ) -> Result<(), &'static str> {
-        counts.children = self.children(agent.id).count() as u32;
+        counts.children = self.child_ids(agent.id, (Unbounded, Unbounded)).count() as u32;
         counts.archived_steps = agent.counts.archived_steps;
         let follows = |parent: &AgentRecord| {
             agent.parent_paused == parent.pauses_dependents()

@@ -1,7 +1,7 @@
 //! The state machine of durable agents, with no I/O, clock or randomness. [`decide`] turns a command
 //! into changes, and only [`AgentTable::apply`] mutates the table.
 //!
-//! The store keeps every record in memory, so the numerous records have short field names and omit
+//! A cluster can have millions of records, so the numerous ones have short field names and omit
 //! defaults. They need the named encoding; postcard cannot read them.
 //!
 //! `docs/internals/architecture.md` defines fiber, stash, fence and the other terms used here.
@@ -14,6 +14,7 @@ mod archive;
 mod attention;
 mod capacity;
 mod change;
+mod cold;
 mod command;
 mod decide;
 mod files;
@@ -41,6 +42,7 @@ pub use agent::{AgentRecord, AgentRun, ChildEntry, JobWant, ProcessWant, RecordC
 pub use archive::JournalArchive;
 pub use attention::NamespaceAttention;
 pub use change::{AgentChange, Record, RecordKey, STORE_PREFIX};
+pub use cold::{AgentClass, COLD_PREFIX, COLD_RECORD_PREFIX, ColdAgent, ColdBlobs};
 pub use command::{
     AgentCommand, CommandReply, Decision, NewAgent, Resolution, Resume, RunEnd, Upgrade,
 };
@@ -50,6 +52,7 @@ pub use name::Text;
 pub use pack::{PackingRound, ResultPack};
 pub use payload::{BlobKind, BlobRef, MaskedPayload, PackedText, Payload};
 pub use policy::{Backoff, StepOptions, StepPolicy};
+pub use prism_cold::ScanOrder;
 pub use prism_types::agent::{AgentName, Budget, Usage};
 pub use prism_types::{AgentId, Digest};
 pub use program_call::{BeginStep, Caller, CancelSteps, FinishStep, NewStash, ProgramCall};

@@ -4,7 +4,7 @@ use prism_types::Millis;
 pub use prism_types::agent::{DEPTH_MAX, NAME_BYTES_MAX, PAYLOAD_MAX};
 
 /// Agents in a cluster.
-pub const AGENTS_MAX: usize = 1_000_000;
+pub const AGENTS_MAX: usize = 10_000_000;
 /// Agent types in a namespace.
 pub const TYPES_MAX: usize = 1_000;
 /// Versions that a type retains for rollbacks.
@@ -45,8 +45,12 @@ pub const TIMERS_MAX: usize = 100;
 pub const TIMER_INTERVAL_MIN: Millis = Millis(100);
 /// Shared keys in a namespace.
 pub const KEYS_MAX: usize = 100_000;
-/// Estimated bytes of a namespace's records in memory.
+/// Estimated bytes of a namespace's records in memory. Cold agents do not count.
 pub const NAMESPACE_BYTES_MAX: u64 = 512 << 20;
+/// Estimated bytes of an agent's records above which the agent stays in memory.
+pub const COLD_BYTES_MAX: u64 = 64 << 10;
+/// Estimated bytes of warmed agents after which a command leaves further work to the next tick.
+pub const BATCH_WARMED_BYTES: u64 = 4 << 20;
 /// Key writes plus messages in one `finish` call.
 pub const FINISH_WRITES_MAX: usize = 32;
 /// Bytes in a prompt, comment or error message. Error messages are truncated.

@@ -25,22 +25,29 @@ pub(crate) fn of_agent<K: Ord + Default, V>(
 impl AgentTable {
     /// Whether there are no agents and no keys.
     pub fn is_empty(&self) -> bool {
-        self.namespaces.is_empty()
+        self.namespaces.is_empty() && self.agent_count() == 0
+    }
+
+    /// Whether a namespace has agents, types or keys.
+    pub fn uses_namespace(&self, namespace: &Name) -> bool {
+        self.namespaces.contains_key(namespace) || self.count_in(namespace) > 0
     }
 
     /// An agent by id.
     pub fn agent(&self, id: AgentId) -> Option<&Arc<AgentRecord>> {
-        self.agents.get(&id)
+        (self.agents.get(&id)).or_else(|| Some(self.cold_agent(id)?.agent()))
     }
 
     /// An agent by name.
     pub fn named(&self, namespace: &Name, name: &AgentName) -> Option<&Arc<AgentRecord>> {
-        self.agent(*self.namespaces.get(namespace)?.agents.get(name)?)
+        let entry = self.namespaces.get(namespace);
+        let resident = entry.and_then(|entry| entry.agents.get(name).copied());
+        self.indexed(resident.or_else(|| self.cold_named(namespace, name))?)
     }
 
-    /// All agents, by id.
-    pub fn agents(&self) -> impl DoubleEndedIterator<Item = &Arc<AgentRecord>> + ExactSizeIterator {
-        self.agents.values()
+    /// All agents, by id. Each cold one that is taken costs a read.
+    pub fn agents(&self) -> impl DoubleEndedIterator<Item = &Arc<AgentRecord>> {
+        self.agents_after(None)
     }
 
     /// A namespace's agents by name, starting after `after`.
@@ -49,25 +56,8 @@ impl AgentTable {
         namespace: &Name,
         after: Option<&AgentName>,
     ) -> impl Iterator<Item = &'a Arc<AgentRecord>> + use<'a> {
-        let range = (
-            after.map_or(Bound::Unbounded, Bound::Excluded),
-            Bound::Unbounded,
-        );
-        let names = self
-            .namespaces
-            .get(namespace)
-            .map(|entry| entry.agents.range::<AgentName, _>(range));
-        names
-            .into_iter()
-            .flatten()
-            .filter_map(|(_, id)| self.agent(*id))
-    }
-
-    /// An agent's direct children.
-    pub fn children(&self, id: AgentId) -> impl Iterator<Item = &Arc<AgentRecord>> {
-        self.children
-            .range((id, AgentId::default())..=(id, AgentId(LAST_ID)))
-            .filter_map(|(_, child)| self.agent(*child))
+        let after = after.map_or("", AgentName::as_str);
+        self.named_after(namespace, after, Text::default())
     }
 
     /// The agents that have or need a run.
@@ -75,22 +65,28 @@ impl AgentTable {
         self.active.iter().copied()
     }
 
-    /// Finished top-level agents that are not being deleted, earliest finish first.
-    pub fn finished(&self) -> impl Iterator<Item = (TimeMs, AgentId)> {
-        self.finished.iter().copied()
+    /// The number of all agents.
+    pub fn agent_count(&self) -> usize {
+        self.agents.len() + self.cold.count(|_| true)
     }
 
     /// The number of agents in a state.
     pub fn count(&self, state: AgentState) -> usize {
-        self.states.get(&state).copied().unwrap_or(0)
+        self.states.get(&state).copied().unwrap_or(0) + self.cold.count(|it| it == state)
+    }
+
+    /// The number of a namespace's cold agents that have not finished.
+    pub fn cold_unfinished_in(&self, namespace: &Name) -> usize {
+        self.cold.count_in(namespace, |state| !state.is_finished())
     }
 
     /// The number of agents and versions of types with this program.
     pub fn program_users(&self, program: &Digest) -> usize {
-        self.programs.get(program).copied().unwrap_or(0)
+        let cold = self.cold_classes_of(program).map(|(_, agents)| agents);
+        self.programs.get(program).copied().unwrap_or(0) + cold.sum::<usize>()
     }
 
-    /// The estimated memory of a namespace's records; 0 if it has no agents and no keys.
+    /// The estimated memory of a namespace's resident records. See also [`Self::uses_namespace`].
     pub fn namespace_bytes(&self, namespace: &Name) -> u64 {
         self.namespaces
             .get(namespace)
@@ -99,7 +95,7 @@ impl AgentTable {
 
     /// A step, unless it is archived.
     pub fn step(&self, agent: AgentId, name: &str) -> Option<&Arc<StepRecord>> {
-        self.steps.get(&(agent, name.into()))
+        self.home(agent).steps.get(&(agent, name.into()))
     }
 
     /// Whether the program has cancelled a step or fiber that encloses this name.
@@ -114,25 +110,26 @@ impl AgentTable {
 
     /// An agent's steps by name, without the archived ones.
     pub fn steps(&self, agent: AgentId) -> impl Iterator<Item = &Arc<StepRecord>> {
-        of_agent(&self.steps, agent)
+        of_agent(&self.home(agent).steps, agent)
     }
 
     /// An agent's open steps, by name.
     pub fn open_steps(&self, agent: AgentId) -> impl Iterator<Item = &Arc<StepRecord>> {
-        self.open_steps
+        let home = self.home(agent);
+        home.open_steps
             .range((agent, Text::default())..)
             .take_while(move |key| key.0 == agent)
-            .filter_map(|key| self.steps.get(key))
+            .filter_map(|key| home.steps.get(key))
     }
 
     /// An agent's stashes, without the archived ones.
     pub fn stashes(&self, agent: AgentId) -> impl Iterator<Item = &Arc<StashRecord>> {
-        of_agent(&self.stashes, agent)
+        of_agent(&self.home(agent).stashes, agent)
     }
 
     /// A fiber's stash, unless it is archived.
     pub fn stash(&self, agent: AgentId, fiber: &str) -> Option<&Arc<StashRecord>> {
-        self.stashes.get(&(agent, fiber.into()))
+        self.home(agent).stashes.get(&(agent, fiber.into()))
     }
 
     /// The IDs of the keys that encrypt masked values.
@@ -142,12 +139,12 @@ impl AgentTable {
 
     /// An agent's mailbox, oldest first.
     pub fn messages(&self, agent: AgentId) -> impl Iterator<Item = &Arc<MessageRecord>> {
-        of_agent(&self.messages, agent)
+        of_agent(&self.home(agent).messages, agent)
     }
 
     /// An outside call, or the outcome of an approval.
     pub fn request(&self, agent: AgentId, id: Id) -> Option<&Arc<RequestRecord>> {
-        self.requests.get(&(agent, id))
+        self.home(agent).requests.get(&(agent, id))
     }
 
     /// The method of a call to `callee`, for validating the reply.
@@ -202,10 +199,11 @@ impl AgentTable {
     pub fn next_timer(&self) -> Option<TimeMs> {
         let schedule = self.types.due.first().map(|(at, _)| *at);
         let deadline = self.deadlines.first().map(|(at, _)| *at);
-        deadline.into_iter().chain(schedule).min()
+        let cold = self.cold.earliest_deadline();
+        deadline.into_iter().chain(schedule).chain(cold).min()
     }
 
-    /// Visits every blob that a record names, with its namespace. A blob may be visited twice.
+    /// Visits every blob that a resident record names, with its namespace. A blob may be visited twice.
     pub fn visit_blobs(&self, mut visit: impl FnMut(&Name, BlobKind, BlobRef)) {
         for record in self.records() {
             let agent = || self.agent(record.key().agent()?);
@@ -219,7 +217,7 @@ impl AgentTable {
                 }
             }
         }
-        for agent in self.agents() {
+        for agent in self.resident() {
             if let Some(blob) = agent.directory {
                 visit(&agent.namespace, BlobKind::Directory, blob);
             }
@@ -232,13 +230,13 @@ impl AgentTable {
         }
     }
 
-    /// Every stored record.
+    /// Every resident record.
     pub fn records(&self) -> impl Iterator<Item = Record> {
         let keys = self
             .namespaces
             .values()
             .flat_map(|entry| entry.keys.values());
-        self.agents()
+        self.resident()
             .cloned()
             .map(Record::Agent)
             .chain(self.steps.values().cloned().map(Record::Step))
@@ -267,8 +265,13 @@ impl AgentTable {
 
     /// A stored record.
     pub fn record(&self, key: &RecordKey) -> Option<Record> {
+        let home = key.agent().map_or(self, |id| self.home(id));
+        home.resident_record(key)
+    }
+
+    pub(crate) fn resident_record(&self, key: &RecordKey) -> Option<Record> {
         Some(match key.clone() {
-            RecordKey::Agent(id) => Record::Agent(self.agent(id)?.clone()),
+            RecordKey::Agent(id) => Record::Agent(self.agents.get(&id)?.clone()),
             RecordKey::Step(id, name) => Record::Step(self.steps.get(&(id, name))?.clone()),
             RecordKey::Stash(id, fiber) => Record::Stash(self.stashes.get(&(id, fiber))?.clone()),
             RecordKey::Message(id, number) => {
@@ -278,7 +281,9 @@ impl AgentTable {
             RecordKey::Subscription(id, topic) => {
                 Record::Subscription(self.subscriptions.get(&(id, topic))?.clone())
             }
-            RecordKey::Request(id, request) => Record::Request(self.request(id, request)?.clone()),
+            RecordKey::Request(id, request) => {
+                Record::Request(self.requests.get(&(id, request))?.clone())
+            }
             RecordKey::Key(namespace, key) => Record::Key(self.key(&namespace, &key)?.clone()),
             RecordKey::Turn(id, number) => Record::Turn(self.turns.get(&(id, number))?.clone()),
             RecordKey::TurnArchive(id, first) => {
@@ -293,6 +298,7 @@ impl AgentTable {
         })
     }
 
+    /// Finds resident steps only. A cold agent can wait for a message or a key, but no other event.
     pub(crate) fn waiting_for(&self, event: WaitKey) -> impl Iterator<Item = &Arc<StepRecord>> {
         self.waiting_between(event.clone(), event)
     }

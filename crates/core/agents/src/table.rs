@@ -1,6 +1,9 @@
 //! The records of all agents, with their indexes. All maps are shared between agents, because even
 //! a map with one entry would use much of a sleeping agent's memory budget.
 //!
+//! The maps hold resident agents only. Read one agent's entries through `home`, which also finds
+//! those of a cold agent.
+//!
 //! `docs/internals/architecture.md` defines fiber, stash and the other terms used here.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -40,6 +43,7 @@ pub struct AgentTable {
     /// again never repeats a version.
     pub(crate) key_version: u64,
     pub(crate) types: crate::types::TypeIndex,
+    pub(crate) cold: crate::cold::ColdPart,
 
     // The remaining fields are indexes, derived from the records above.
     /// Pairs of parent and child.
@@ -51,8 +55,7 @@ pub struct AgentTable {
     pub(crate) active: BTreeSet<AgentId>,
     /// Agents with a frozen process, by the time of the freeze.
     pub(crate) frozen: BTreeSet<(TimeMs, AgentId)>,
-    /// Finished top-level agents that are not being deleted, by finish time.
-    pub(crate) finished: BTreeSet<(TimeMs, AgentId)>,
+    pub(crate) idle_index: crate::cold::IdleIndex,
     /// Idle agents, by the time from which their journals may be moved out of memory.
     pub(crate) archivable: BTreeSet<(TimeMs, AgentId)>,
     /// Agents by the time from which their finished turns may be moved out of memory.
@@ -82,6 +85,8 @@ pub(crate) struct NamespaceEntry {
     pub parked: BTreeSet<AgentId>,
     /// The other agents that only a person can resume.
     pub halted: BTreeSet<AgentId>,
+    /// Finished top-level agents that are not being deleted, by finish time.
+    pub finished: BTreeSet<(TimeMs, AgentId)>,
     /// The agents whose journal or state is near its limit.
     pub filling: BTreeSet<AgentId>,
     /// The steps that wait for an approval.
@@ -118,10 +123,10 @@ impl AgentTable {
         self.frozen.iter().map(|(_, id)| &self.agents[id])
     }
 
-    /// Applies one change of a [`crate::Decision`].
+    /// Applies one change of a [`crate::Decision`]. The agent must be resident or new.
     pub fn apply(&mut self, change: &AgentChange) {
         let Some(key) = change.key() else { return };
-        if let Some(old) = self.record(&key) {
+        if let Some(old) = self.resident_record(&key) {
             self.link(&key, &old, false);
         }
         if let AgentChange::Put(new) = change {
@@ -168,7 +173,10 @@ impl AgentTable {
                 }
                 deadline = Some(r.due);
             }
-            Record::Turn(r) => update_map(&mut self.turns, (r.message.agent, r.number), r, add),
+            Record::Turn(r) => {
+                update_map(&mut self.turns, (r.message.agent, r.number), r, add);
+                deadline = Some(r.expires());
+            }
             Record::TurnArchive(r) => {
                 update_map(&mut self.turn_archives, (r.agent, r.first), r, add);
                 deadline = Some(r.expires());
@@ -185,10 +193,12 @@ impl AgentTable {
             update_set(&mut self.deadlines, (at, key.clone()), add);
         }
         self.inline_results.link(key, record, add);
-        self.link_namespace(key, record, add);
+        let weight = record.weight();
+        self.idle_index.link(key, record, weight, add);
+        self.link_namespace(key, record, weight, add);
     }
 
-    fn link_namespace(&mut self, key: &RecordKey, record: &Record, add: bool) {
+    fn link_namespace(&mut self, key: &RecordKey, record: &Record, weight: u64, add: bool) {
         let name = match record {
             Record::Agent(agent) => &agent.namespace,
             Record::Key(key) => &key.namespace,
@@ -202,6 +212,9 @@ impl AgentTable {
         match record {
             Record::Agent(r) => {
                 update_map(&mut entry.agents, r.name.clone(), &r.id, add);
+                if let Some(at) = r.retained_since() {
+                    update_set(&mut entry.finished, (at, r.id), add);
+                }
                 if r.is_filling() {
                     update_set(&mut entry.filling, r.id, add);
                 }
@@ -224,8 +237,8 @@ impl AgentTable {
             _ => {}
         }
         entry.bytes = match add {
-            true => entry.bytes + record.weight(),
-            false => entry.bytes.saturating_sub(record.weight()),
+            true => entry.bytes + weight,
+            false => entry.bytes.saturating_sub(weight),
         };
         if entry.bytes == 0 {
             self.namespaces.remove(name);
@@ -242,8 +255,6 @@ impl AgentTable {
         self.link_member(agent, add);
         if let Some(parent) = agent.parent {
             update_set(&mut self.children, (parent, id), add);
-        } else if agent.is_finished() && !agent.deleting {
-            update_set(&mut self.finished, (agent.updated, id), add);
         }
         if agent.run.is_some() || agent.needs_run() {
             update_set(&mut self.active, id, add);

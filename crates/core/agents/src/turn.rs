@@ -113,6 +113,11 @@ pub struct TurnArchive {
 }
 
 impl TurnRecord {
+    /// A turn that cools with its agent may never reach an archive, which would expire it.
+    pub(crate) fn expires(&self) -> TimeMs {
+        self.finished.after(TURN_RETENTION)
+    }
+
     pub(crate) fn payloads(&self) -> impl Iterator<Item = &Payload> {
         let results = self
             .steps
@@ -192,7 +197,7 @@ impl AgentTable {
             step.undelivered && step.message().is_some_and(|it| it.id == message)
         };
         may_be_archived
-            || self.messages.contains_key(&(agent, message))
+            || self.home(agent).messages.contains_key(&(agent, message))
             || self.turn_message(agent).is_some_and(|it| it.id == message)
             || self.steps(agent).any(is_unread)
     }
@@ -212,15 +217,15 @@ impl AgentTable {
 
     /// An agent's finished turns that are not archived, oldest first.
     pub fn turns(&self, agent: AgentId) -> impl Iterator<Item = &Arc<TurnRecord>> {
-        of_agent(&self.turns, agent)
+        of_agent(&self.home(agent).turns, agent)
     }
 
     /// An agent's archived turns, oldest first.
     pub fn turn_archives(&self, agent: AgentId) -> impl Iterator<Item = &Arc<TurnArchive>> {
-        of_agent(&self.turn_archives, agent)
+        of_agent(&self.home(agent).turn_archives, agent)
     }
 
-    /// Agents with turns to archive, and from when, earliest first.
+    /// Resident agents with turns to archive, and from when, earliest first.
     pub fn turn_archive_candidates(&self) -> impl Iterator<Item = (TimeMs, AgentId)> {
         self.turns_archivable.iter().copied()
     }

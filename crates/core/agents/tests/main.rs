@@ -2,6 +2,7 @@
 
 mod attempts;
 mod cancellation;
+mod cooling;
 mod files;
 mod freezes;
 mod lifecycle;
@@ -18,6 +19,7 @@ mod steps;
 mod tickets;
 mod trees;
 mod turns;
+mod twin;
 mod types;
 mod waiting;
 mod world;

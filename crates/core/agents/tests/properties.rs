@@ -181,7 +181,7 @@ fn delete_everything(w: &mut World) {
         }
         w.advance(GRACE);
     }
-    assert_eq!((w.table.agents().len(), w.table.next_timer()), (0, None));
+    assert_eq!((w.table.agent_count(), w.table.next_timer()), (0, None));
 }
 
 fn is_stored(w: &World, change: &AgentChange) -> bool {

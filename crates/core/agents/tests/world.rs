@@ -8,11 +8,16 @@ pub use prism_agents::{AgentCommand as C, ProgramCall as P, StepAction as A, *};
 pub use prism_types::{Id, InstanceId, JobId, Millis, Name, Reason, Rejection, TimeMs};
 use prism_types::{NodeNo, named};
 
+use crate::twin::ColdTwin;
+
 pub const GRACE: Millis = Millis(30_000);
 
 #[derive(Default)]
 pub struct World {
     pub table: AgentTable,
+    pub twin: ColdTwin,
+    /// Set by a test that is too large to run twice.
+    pub skips_twin: bool,
     pub store: BTreeMap<String, Vec<u8>>,
     pub blobs: BTreeMap<BlobRef, Vec<u8>>,
     pub now: TimeMs,
@@ -318,8 +323,22 @@ pub fn running() -> (World, AgentId) {
 
 impl World {
     pub fn propose(&mut self, command: &C) -> Result<CommandReply, Rejection> {
-        let decision = decide(&self.table, command, self.now)?;
-        for change in &decision.changes {
+        let decision = decide(&self.table, command, self.now);
+        if !self.skips_twin {
+            let of_twin = decide(&self.twin.table, command, self.now);
+            assert!(decision == of_twin, "cold agents change {command:?}");
+        }
+        let decision = decision?;
+        self.apply(&decision.changes);
+        self.largest_commit = self
+            .largest_commit
+            .max(decision.changes.iter().filter_map(AgentChange::key).count());
+        self.changes = decision.changes;
+        Ok(decision.reply)
+    }
+
+    pub fn apply(&mut self, changes: &[AgentChange]) {
+        for change in changes {
             self.table.apply(change);
             match change {
                 AgentChange::Put(record) => self.store.insert(
@@ -330,11 +349,10 @@ impl World {
                 _ => None,
             };
         }
-        self.largest_commit = self
-            .largest_commit
-            .max(decision.changes.iter().filter_map(AgentChange::key).count());
-        self.changes = decision.changes;
-        Ok(decision.reply)
+        if !self.skips_twin {
+            self.twin.apply(changes);
+            assert_eq!(self.table.next_timer(), self.twin.table.next_timer());
+        }
     }
 
     #[track_caller]
@@ -482,6 +500,9 @@ impl World {
             .rev()
             .map(|bytes| named::decode(bytes).expect("decodes"));
         assert!(AgentTable::load(records) == self.table, "the store differs");
+        if !self.skips_twin {
+            self.twin.verify(&self.table);
+        }
     }
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::future::{join, join_all};
 use futures::{StreamExt, stream};
 use prism_agents::{AgentCommand, BlobRef, PackingRound, ResultPack};
-use prism_state::State;
+use prism_state::{DataFormat, State};
 use prism_types::{AgentId, ConditionKind, Reason, TimeMs};
 
 use super::turn_archives;
@@ -37,9 +37,18 @@ pub(super) async fn restore(
         .map(drop)
 }
 
-fn due(candidates: impl Iterator<Item = (TimeMs, AgentId)>, now: TimeMs) -> Vec<AgentId> {
-    let due = candidates.take_while(|(at, _)| *at <= now);
-    Vec::from_iter(due.take(BATCH).map(|(_, id)| id))
+/// Skips small agents, whose records leave memory without a blob once the data format has cold records.
+fn due(
+    state: &State,
+    candidates: impl Iterator<Item = (TimeMs, AgentId)>,
+    now: TimeMs,
+) -> Vec<AgentId> {
+    let can_cool = state.data_format() >= DataFormat::Turns;
+    let due = candidates
+        .take_while(|(at, _)| *at <= now)
+        .map(|(_, id)| id);
+    let large = due.filter(|id| !(can_cool && state.agents().cools_whole(*id)));
+    Vec::from_iter(large.take(BATCH))
 }
 
 /// Selects the work of one round, and corrects the estimate of the inline results.
@@ -50,8 +59,8 @@ fn plan(service: &AgentService, state: &State) -> (Vec<AgentId>, PackingRound) {
     round.turns = round.turns.into_iter().take(BATCH).collect();
     round
         .turns
-        .extend(due(table.turn_archive_candidates(), now));
-    (due(table.archive_candidates(), now), round)
+        .extend(due(state, table.turn_archive_candidates(), now));
+    (due(state, table.archive_candidates(), now), round)
 }
 
 pub(super) async fn archive_due(service: &AgentService) {

@@ -85,7 +85,7 @@ impl Draft<'_> {
 
     fn immediate_action(&mut self, step: &StepRecord, begin: &BeginStep) -> Result<StepResult> {
         use StepAction as A;
-        let agent = &self.table.agents[&step.agent];
+        let agent = self.table.existing(step.agent);
         let (id, namespace, from) = (agent.id, &agent.namespace, Some(&agent.name));
         let mut value = Value::Null;
         match &begin.action {

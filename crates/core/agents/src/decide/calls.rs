@@ -38,7 +38,7 @@ impl Draft<'_> {
         timeout: Millis,
     ) -> Result<()> {
         check_name("method", method)?;
-        let caller = &self.table.agents[&step.agent];
+        let caller = self.table.existing(step.agent);
         if !self.agent(to).is_query(method) {
             self.check_cycle(caller.id, to, StepKind::Call)?;
         }

@@ -51,7 +51,7 @@ impl Draft<'_> {
         if self.step(id, name).is_some_and(|step| step.is_withdrawn()) {
             return Ok(unread);
         }
-        for step in with_prefix(&self.table.steps, id, prefix) {
+        for step in with_prefix(&self.table.home(id).steps, id, prefix) {
             let unused =
                 !step.state.is_finished() || (step.undelivered && step.message().is_some());
             if unused

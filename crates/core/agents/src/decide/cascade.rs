@@ -73,10 +73,10 @@ impl Draft<'_> {
             }
         }
         if matches!(phase, AgentPhase::Completed | AgentPhase::Cancelled) || abandoned {
-            for timer in of_agent(&self.table.timers, id) {
+            for timer in of_agent(&self.table.home(id).timers, id) {
                 self.remove(RecordKey::Timer(id, timer.name.clone()));
             }
-            for subscription in of_agent(&self.table.subscriptions, id) {
+            for subscription in of_agent(&self.table.home(id).subscriptions, id) {
                 self.remove(RecordKey::Subscription(id, subscription.topic.clone()));
             }
         }
@@ -102,7 +102,10 @@ impl Draft<'_> {
         }
         let agent_calls =
             table.waiting_between(WaitKey::Call(id, Id(0)), WaitKey::Call(id, LAST_ID));
-        let client_calls = table.open_requests.range((id, Id(0))..=(id, LAST_ID));
+        let client_calls = table
+            .home(id)
+            .open_requests
+            .range((id, Id(0))..=(id, LAST_ID));
         for call in agent_calls
             .map(|step| step.effect_key)
             .chain(client_calls.map(|(_, call)| *call))
@@ -147,7 +150,10 @@ impl Draft<'_> {
                     .turn_archives(id)
                     .map(|archive| RecordKey::TurnArchive(id, archive.first)),
             )
-            .chain(of_agent(&table.requests, id).map(|request| RecordKey::Request(id, request.id)));
+            .chain(
+                of_agent(&table.home(id).requests, id)
+                    .map(|request| RecordKey::Request(id, request.id)),
+            );
         let written: Vec<_> = self
             .writes
             .keys()
@@ -162,7 +168,9 @@ impl Draft<'_> {
         }
         self.deleted.insert(id);
         if let Some(parent) = parent {
-            self.update(parent, |parent| parent.counts.children -= 1);
+            self.update(parent, |parent| {
+                parent.counts.children = parent.counts.children.saturating_sub(1)
+            });
         }
         true
     }

@@ -101,7 +101,7 @@ impl Draft<'_> {
 
     pub fn insert(&mut self, new: &NewAgent) -> Result<()> {
         check_limit(
-            self.table.agents.len(),
+            self.table.agent_count(),
             AGENTS_MAX,
             "agents",
             "delete finished agents",
@@ -113,7 +113,15 @@ impl Draft<'_> {
                 "a budget must be above 0; omit it for no limit",
             );
         }
-        let agent = AgentRecord {
+        let agent = AgentRecord::created_from(new, self.now);
+        self.agents.insert(new.id, agent);
+        Ok(())
+    }
+}
+
+impl AgentRecord {
+    pub(crate) fn created_from(new: &NewAgent, now: TimeMs) -> Self {
+        Self {
             id: new.id,
             namespace: new.namespace.clone(),
             name: new.name.clone(),
@@ -159,10 +167,8 @@ impl Draft<'_> {
             journal_extensions: 0,
             lost_ticket: false,
             counts: RecordCounts::default(),
-            created: self.now,
-            updated: self.now,
-        };
-        self.agents.insert(new.id, agent);
-        Ok(())
+            created: now,
+            updated: now,
+        }
     }
 }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use prism_types::{AgentId, Name, Reason, TimeMs};
 
 use super::{Result, check_limit, reject, runs};
-use crate::limits::{BATCH_CHANGES, NAMESPACE_BYTES_MAX};
+use crate::limits::{BATCH_CHANGES, BATCH_WARMED_BYTES, NAMESPACE_BYTES_MAX};
 use crate::{
     AgentChange, AgentName, AgentRecord, AgentRun, AgentTable, Payload, Record, RecordKey,
     StepRecord, StepState, Text,
@@ -26,6 +26,8 @@ pub(super) struct Draft<'a> {
     pub notices: Vec<AgentChange>,
     /// The agent whose program ended a turn, and whether the turn succeeded.
     pub ended_turn: Option<(AgentId, bool)>,
+    /// The size of the cold agents among `agents`, whose records the commit writes again.
+    warmed_bytes: u64,
 }
 
 impl<'a> Draft<'a> {
@@ -39,6 +41,7 @@ impl<'a> Draft<'a> {
             cascades: BTreeSet::new(),
             notices: Vec::new(),
             ended_turn: None,
+            warmed_bytes: 0,
         }
     }
 
@@ -63,7 +66,7 @@ impl<'a> Draft<'a> {
     pub fn agent(&self, id: AgentId) -> &AgentRecord {
         self.agents
             .get(&id)
-            .unwrap_or_else(|| &self.table.agents[&id])
+            .unwrap_or_else(|| self.table.existing(id))
     }
 
     /// Edits an agent, and schedules a cascade if other records depend on the change.
@@ -78,10 +81,10 @@ impl<'a> Draft<'a> {
                 a.deleting && a.run.is_none() && a.counts.children == 0,
             ]
         };
-        let agent = self
-            .agents
-            .entry(id)
-            .or_insert_with(|| AgentRecord::clone(&self.table.agents[&id]));
+        let agent = self.agents.entry(id).or_insert_with(|| {
+            self.warmed_bytes += self.table.cold_agent(id).map_or(0, |cold| cold.bytes());
+            AgentRecord::clone(self.table.existing(id))
+        });
         let before = triggers(agent);
         edit(agent);
         if triggers(agent) != before {
@@ -162,6 +165,7 @@ impl<'a> Draft<'a> {
     /// Whether work that can wait should be left to the next tick.
     pub fn is_full(&self) -> bool {
         self.agents.len() + self.writes.len() >= BATCH_CHANGES
+            || self.warmed_bytes >= BATCH_WARMED_BYTES
     }
 
     pub fn check_memory(&self, namespace: &Name) -> Result<()> {

@@ -100,7 +100,7 @@ impl Draft<'_> {
                 ),
             );
         }
-        let agent = &self.table.agents[&id];
+        let agent = self.table.existing(id);
         for write in &finish.set {
             let result = self.set_key(&agent.namespace, write)?;
             if !result.ok {

@@ -35,10 +35,7 @@ pub(super) fn fiber_prefix(fiber: &str) -> String {
 impl Draft<'_> {
     /// The number of the fiber's latest stash, or 0 if it has none.
     pub fn stash_number(&self, id: AgentId, fiber: &str) -> u64 {
-        self.table
-            .stashes
-            .get(&(id, fiber.into()))
-            .map_or(0, |stash| stash.number)
+        self.table.stash(id, fiber).map_or(0, |stash| stash.number)
     }
 
     /// Saves a fiber's state, and deletes the finished steps and nested stashes that the state replaces.
@@ -84,7 +81,7 @@ impl Draft<'_> {
         }
         let prefix = fiber_prefix(fiber);
         let keep: BTreeSet<_> = new.keep.iter().collect();
-        for stored in with_prefix(&self.table.steps, id, &prefix) {
+        for stored in with_prefix(&self.table.home(id).steps, id, &prefix) {
             let step = &match self.get(&RecordKey::Step(id, stored.name.clone())) {
                 Some(Record::Step(step)) => step,
                 _ => continue,
@@ -102,7 +99,7 @@ impl Draft<'_> {
                 self.forget_lost_wait(step);
             }
         }
-        for stash in with_prefix(&self.table.stashes, id, &prefix) {
+        for stash in with_prefix(&self.table.home(id).stashes, id, &prefix) {
             self.remove(RecordKey::Stash(id, stash.fiber.clone()));
         }
         self.put(record);

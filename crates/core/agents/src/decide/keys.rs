@@ -7,7 +7,6 @@ use prism_types::{Millis, Name};
 use super::{Draft, Result, check_limit};
 use crate::limits::{KEYS_MAX, SUBSCRIBERS_MAX};
 use crate::name::check_name;
-use crate::table::WaitKey;
 use crate::{
     KeyResult, KeyWrite, Record, RecordKey, SharedKey, StepRecord, StepResult, StepWait, Text,
 };
@@ -61,10 +60,7 @@ impl Draft<'_> {
             self.remove(RecordKey::Key(namespace.clone(), key.clone()));
         }
         let new = self.get_key(namespace, key)?;
-        for step in self
-            .table
-            .waiting_for(WaitKey::Key(namespace.clone(), key.clone()))
-        {
+        for step in self.table.watchers(namespace, key) {
             if let Some(StepWait::Key { after_version, .. }) = step.wait.as_deref()
                 && SharedKey::has_changed(new.version, *after_version)
                 && let Some(step) = self.still_waiting(step)
@@ -88,11 +84,8 @@ impl Draft<'_> {
             self.conclude(step, Ok(StepResult::Key(Box::new(current))));
             return Ok(());
         }
-        let watchers = self
-            .table
-            .waiting_for(WaitKey::Key(namespace.clone(), key.clone()));
         check_limit(
-            watchers.count(),
+            self.table.watcher_count(&namespace, key),
             SUBSCRIBERS_MAX,
             "watchers of a key",
             "use several keys",

@@ -7,14 +7,14 @@ use prism_types::{AgentId, Id, Millis, Name, Reason};
 use super::{Draft, Result, check_limit, reject};
 use crate::limits::{MAILBOX_MAX, SUBSCRIBERS_MAX, SUBSCRIPTIONS_MAX};
 use crate::name::check_name;
-use crate::query::{LAST_ID, of_agent};
+use crate::query::of_agent;
 use crate::table::WaitKey;
 use crate::{
     AgentName, AgentPhase, MessageRecord, NewMessage, Payload, Record, RecordKey, StepRecord,
     StepResult, StepWait, Subscription, Text,
 };
 
-impl<'a> Draft<'a> {
+impl Draft<'_> {
     pub fn send(
         &mut self,
         namespace: &Name,
@@ -82,6 +82,7 @@ impl<'a> Draft<'a> {
     fn receiver(&self, to: AgentId, subject: Option<&Text>) -> Option<StepRecord> {
         let first = |subject| {
             self.table
+                .home(to)
                 .waiting_for(WaitKey::Message(to, subject))
                 .filter_map(|step| self.still_waiting(step))
                 .find(|step| !step.is_set_aside())
@@ -119,7 +120,7 @@ impl<'a> Draft<'a> {
     /// because a retry reuses it with a new message.
     fn awaits_reply(&self, callee: AgentId, call: Id, id: u64) -> bool {
         let mut callers = self.table.waiting_for(WaitKey::Call(callee, call));
-        self.table.open_requests.contains(&(callee, call))
+        self.table.home(callee).open_requests.contains(&(callee, call))
             || callers.any(|step| matches!(step.wait.as_deref(), Some(StepWait::Call { message, .. }) if *message == id))
     }
 
@@ -139,6 +140,7 @@ impl<'a> Draft<'a> {
                 .find_map(|message| remaining(message.id)),
             Some(subject) => self
                 .table
+                .home(id)
                 .subjects
                 .range((id, subject.clone(), 0)..=(id, subject.clone(), u64::MAX))
                 .find_map(|(_, _, number)| remaining(*number)),
@@ -168,18 +170,6 @@ impl<'a> Draft<'a> {
         Ok(())
     }
 
-    fn subscribers(
-        &self,
-        namespace: &Name,
-        topic: &Text,
-    ) -> impl Iterator<Item = AgentId> + use<'a> {
-        let bound = |id| (namespace.clone(), topic.clone(), AgentId(id));
-        self.table
-            .subscribers
-            .range(bound(Id(0))..=bound(LAST_ID))
-            .map(|entry| entry.2)
-    }
-
     pub fn publish(
         &mut self,
         namespace: &Name,
@@ -189,7 +179,7 @@ impl<'a> Draft<'a> {
     ) -> Result<u32> {
         check_name("topic", topic)?;
         let mut delivered = 0;
-        for to in self.subscribers(namespace, topic) {
+        for to in self.table.subscribers(namespace, topic) {
             let agent = self.agent(to);
             let keeps_mail = agent.can_continue() && agent.counts.messages < MAILBOX_MAX;
             if !agent.is_finished() || keeps_mail {
@@ -210,13 +200,13 @@ impl<'a> Draft<'a> {
         }
         let namespace = self.agent(id).namespace.clone();
         check_limit(
-            self.subscribers(&namespace, topic).count(),
+            self.table.subscribers(&namespace, topic).count(),
             SUBSCRIBERS_MAX,
             "subscribers of a topic",
             "use several topics",
         )?;
         check_limit(
-            of_agent(&self.table.subscriptions, id).count(),
+            of_agent(&self.table.home(id).subscriptions, id).count(),
             SUBSCRIPTIONS_MAX,
             "subscriptions of an agent",
             "unsubscribe from a topic",

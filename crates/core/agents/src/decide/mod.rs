@@ -45,8 +45,16 @@ type Result<T = CommandReply> = std::result::Result<T, Rejection>;
 /// Decides a command. Apply its changes before deciding the next one.
 ///
 /// # Errors
-/// When the command is rejected; nothing changes then.
+/// When the command is rejected, or a cold agent cannot be read; nothing changes then.
 pub fn decide(table: &AgentTable, command: &AgentCommand, now: TimeMs) -> Result<Decision> {
+    let decision = evaluate(table, command, now);
+    match table.cold_keys().fault() {
+        Some(fault) => reject(Reason::Internal, fault.to_string()),
+        None => decision,
+    }
+}
+
+fn evaluate(table: &AgentTable, command: &AgentCommand, now: TimeMs) -> Result<Decision> {
     let mut draft = Draft::new(table, now);
     let reply = dispatch(&mut draft, command)?;
     draft.run_cascades();

@@ -182,7 +182,10 @@ impl Draft<'_> {
     /// Changes only the agent's own record and its open steps, which are never archived.
     fn move_if_due(&mut self, of: &AgentType, id: AgentId) {
         let agent = self.agent(id);
-        let target = of.target_for(agent).filter(|_| of.can_move(agent));
+        let Some((_, standing)) = agent.standing() else {
+            return;
+        };
+        let target = of.target_for(standing).filter(|_| of.can_move(standing));
         let (Some(to), Some(old)) = (
             target.and_then(|number| of.version(number)),
             agent.membership.as_deref().copied(),
@@ -191,7 +194,7 @@ impl Draft<'_> {
         };
         let template = &to.template;
         let is_new_program = agent.program != template.program;
-        let resumes = is_new_program && of.resumes(agent);
+        let resumes = is_new_program && of.resumes(standing);
         let moved = agent.fence > u64::from(agent.is_starting());
         let upgrade = Upgrade {
             request: template.program,

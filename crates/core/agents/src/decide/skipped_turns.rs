@@ -62,10 +62,10 @@ impl Draft<'_> {
             return;
         };
         let (table, fiber) = (self.table, self.turn_fiber(id));
-        let old = table.stashes.get(&(id, fiber.clone()));
+        let old = table.stash(id, &fiber);
         let number = old.map_or(0, |stash| stash.number);
         let mut unread = Vec::new();
-        for step in with_prefix(&table.steps, id, &fiber_prefix(&fiber)) {
+        for step in with_prefix(&table.home(id).steps, id, &fiber_prefix(&fiber)) {
             // Actions that earlier turns started continue.
             if step.started >= open.started {
                 unread.extend(self.abandon_step(StepRecord::clone(step)));

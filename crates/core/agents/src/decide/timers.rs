@@ -5,7 +5,7 @@ use std::sync::Arc;
 use prism_types::{AgentId, Millis, Reason};
 
 use super::{Draft, Result, check_limit, reject};
-use crate::limits::{BATCH_CHANGES, TIMER_INTERVAL_MIN, TIMERS_MAX};
+use crate::limits::{TIMER_INTERVAL_MIN, TIMERS_MAX};
 use crate::name::check_name;
 use crate::query::of_agent;
 use crate::{
@@ -22,9 +22,8 @@ fn timed_out(kind: StepKind) -> StepError {
 
 impl Draft<'_> {
     pub fn tick(&mut self) {
-        let now = self.now;
-        for (at, key) in self.table.deadlines.iter().take(BATCH_CHANGES) {
-            if *at > now || self.is_full() {
+        for (at, key) in self.table.due_records(self.now) {
+            if self.is_full() {
                 break;
             }
             match self.get(key) {
@@ -43,6 +42,7 @@ impl Draft<'_> {
                 }
                 Some(Record::Type(record)) => self.tick_type(Arc::unwrap_or_clone(record)),
                 Some(Record::TurnArchive(old)) if old.expires() == *at => self.remove(key.clone()),
+                Some(Record::Turn(old)) if old.expires() == *at => self.remove(key.clone()),
                 Some(Record::Timer(timer)) => self.fire(Arc::unwrap_or_clone(timer)),
                 Some(Record::Request(request)) if request.due == *at => match request.outcome {
                     Some(_) => self.remove(key.clone()),
@@ -92,12 +92,12 @@ impl Draft<'_> {
                 format!("timer {name:?} repeats every {every}; use at least {TIMER_INTERVAL_MIN}"),
             );
         }
-        let message = match self.table.timers.get(&(id, name.clone())) {
+        let message = match self.table.home(id).timers.get(&(id, name.clone())) {
             Some(timer) if timer.every == every => return Ok(()),
             Some(timer) => timer.message,
             None => {
                 check_limit(
-                    of_agent(&self.table.timers, id).count(),
+                    of_agent(&self.table.home(id).timers, id).count(),
                     TIMERS_MAX,
                     "timers of an agent",
                     "remove a timer",

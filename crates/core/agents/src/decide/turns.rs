@@ -100,7 +100,7 @@ impl Draft<'_> {
             agent.membership.as_ref().map(|member| member.version),
             agent.usage.minus(open.usage),
         );
-        let all = with_prefix(&self.table.steps, id, &prefix);
+        let all = with_prefix(&self.table.home(id).steps, id, &prefix);
         let mut steps = Vec::from_iter(
             all.filter_map(|step| self.step(id, &step.name))
                 .filter(|step| step.sequence > receive.sequence),

@@ -4,9 +4,11 @@ mod command;
 mod query;
 mod record;
 mod rollout;
+mod standing;
 
 pub use command::{AgentTypeCommand, KeyedCall, NewVersion, ScheduleFiring};
 pub(crate) use query::TypeIndex;
 pub use query::{RolloutPlan, VersionCount};
 pub use record::{AgentType, TypeSchedule, TypeTemplate, TypeVersion};
 pub use rollout::{RolloutHalt, Trial, TrialTally, TypeMembership, TypeRollout};
+pub(crate) use standing::MemberStanding;

@@ -1,11 +1,12 @@
 //! Indexes and reads of agent types.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Bound;
 use std::sync::Arc;
 
 use prism_types::{AgentId, Name, TimeMs};
 
+use super::MemberStanding;
+use crate::cold::key;
 use crate::table::{update_count, update_map, update_set};
 use crate::{AgentRecord, AgentTable, AgentType};
 
@@ -14,8 +15,8 @@ use crate::{AgentRecord, AgentTable, AgentType};
 pub(crate) struct TypeIndex {
     pub records: BTreeMap<(Name, Name), Arc<AgentType>>,
     pub by_id: BTreeMap<AgentId, Arc<AgentType>>,
-    /// The number of agents by type, version and whether they have a program fault.
-    pub members: BTreeMap<(AgentId, u32, bool), usize>,
+    /// The number of resident agents by type and standing.
+    pub members: BTreeMap<(AgentId, MemberStanding), usize>,
     /// Schedules by their next due time.
     pub due: BTreeSet<(TimeMs, AgentId)>,
 }
@@ -58,8 +59,7 @@ impl AgentTable {
     }
 
     pub(crate) fn link_member(&mut self, agent: &AgentRecord, add: bool) {
-        if let Some(member) = &agent.membership {
-            let key = (member.of, member.version, agent.program_fault().is_some());
+        if let Some(key) = agent.standing() {
             update_count(&mut self.types.members, key, add);
         }
     }
@@ -93,20 +93,16 @@ impl AgentTable {
     /// The number of a namespace's agents, including sub-agents and finished ones.
     pub fn count_in(&self, namespace: &Name) -> usize {
         let entry = self.namespaces.get(namespace);
-        entry.map_or(0, |entry| entry.agents.len())
+        entry.map_or(0, |entry| entry.agents.len()) + self.cold.count_in(namespace, |_| true)
     }
 
     /// A type's agents by version, including versions that it no longer retains.
     pub fn version_counts(&self, id: AgentId) -> BTreeMap<u32, VersionCount> {
         let mut counts = BTreeMap::<u32, VersionCount>::new();
-        let members = self
-            .types
-            .members
-            .range((id, 0, false)..=(id, u32::MAX, true));
-        for ((_, version, is_broken), agents) in members {
-            let count = counts.entry(*version).or_default();
+        for (member, agents) in self.standings(id) {
+            let count = counts.entry(member.version).or_default();
             count.agents += agents;
-            count.broken += usize::from(*is_broken) * agents;
+            count.broken += usize::from(member.fault.is_some()) * agents;
         }
         counts
     }
@@ -122,32 +118,32 @@ impl AgentTable {
         of: &AgentType,
         after: &str,
     ) -> impl Iterator<Item = &'a Arc<AgentRecord>> + use<'a> {
-        let (range, prefix) = ((Bound::Excluded(after), Bound::Unbounded), of.prefix());
-        let entry = self.namespaces.get(&of.namespace);
-        let names = entry.map(|entry| entry.agents.range::<str, _>(range));
-        names
-            .into_iter()
-            .flatten()
-            .take_while(move |(name, _)| name.as_str().starts_with(&*prefix))
-            .filter_map(|(_, id)| self.agent(*id))
+        self.named_after(&of.namespace, after, of.prefix())
     }
 
-    /// Reads all agents of a type, whose record need not be committed.
+    /// Counts the moves of a type's agents. The type's record need not be committed.
     pub fn rollout_plan(&self, of: &AgentType) -> RolloutPlan {
         let mut plan = RolloutPlan::default();
-        for agent in self.below_type(of, &of.prefix()) {
-            let target = of.target_for(agent);
-            let replays = !agent.uses_turns() && agent.journal_steps() > 1;
-            plan.replaying += u64::from(target.is_some() && replays);
+        for (member, agents) in self.standings(of.id) {
+            let (target, agents) = (of.target_for(member), agents as u64);
+            plan.replaying += u64::from(target.is_some() && member.replays) * agents;
             match target {
-                None => plan.unchanged += u64::from(agent.membership.is_some()),
-                Some(_) if of.can_move(agent) => {
-                    plan.now += 1;
-                    plan.resumed += u64::from(of.resumes(agent));
+                None => plan.unchanged += agents,
+                Some(_) if of.can_move(member) => {
+                    plan.now += agents;
+                    plan.resumed += u64::from(of.resumes(member)) * agents;
                 }
-                Some(_) => plan.later += 1,
+                Some(_) => plan.later += agents,
             }
         }
         plan
+    }
+
+    /// The number of a type's agents with each standing. A standing can occur twice.
+    fn standings(&self, of: AgentId) -> impl Iterator<Item = (MemberStanding, usize)> {
+        let resident = self.types.members.range((of, MemberStanding::default())..);
+        let resident = resident.take_while(move |(key, _)| key.0 == of);
+        let cold = self.cold.json_totals(key::standings(of));
+        resident.map(|(key, agents)| (key.1, *agents)).chain(cold)
     }
 }

@@ -4,6 +4,7 @@ use prism_types::agent::UpgradePolicy;
 use prism_types::{AgentId, Millis, TimeMs, is_default};
 use serde::{Deserialize, Serialize};
 
+use super::MemberStanding;
 use crate::{AgentPhase, AgentReason, AgentRecord, AgentType, Text};
 
 /// After this long, a version that has worked is not blamed for an outage of something else.
@@ -30,7 +31,7 @@ pub struct TypeMembership {
 }
 
 /// How one agent has fared on its version.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Trial {
     /// It has had no process.
     #[default]
@@ -133,14 +134,13 @@ impl AgentType {
     }
 
     /// The version to which one of this type's agents should move, if any.
-    pub fn target_for(&self, agent: &AgentRecord) -> Option<u32> {
-        let member = agent.membership.as_deref()?;
-        if self.deleting || agent.deleting || !agent.can_continue() {
+    pub(crate) fn target_for(&self, member: MemberStanding) -> Option<u32> {
+        if self.deleting || !member.is_live {
             return None;
         }
         // Any other agent may have recorded steps that the older program does not know.
         let can_return = member.trial == Trial::Untried
-            || (member.trial == Trial::Started && agent.is_between_turns());
+            || (member.trial == Trial::Started && member.is_between_turns);
         let target = match &self.rollout.halt {
             Some(halt) if member.version == self.current && can_return => member
                 .previous
@@ -148,12 +148,11 @@ impl AgentType {
                 .or(halt.fallback),
             Some(_) => None,
             None => {
-                let is_working = member.trial == Trial::Passed
-                    && agent.program_fault().is_none()
-                    && !agent.is_orphaned();
+                let is_working =
+                    member.trial == Trial::Passed && member.fault.is_none() && !member.is_orphaned;
                 // An orphan cannot keep its version, because only a version brings a new owner.
                 let follows = self.upgrade == UpgradePolicy::Waiting
-                    || (agent.is_orphaned() && member.version < self.owned_since)
+                    || (member.is_orphaned && member.version < self.owned_since)
                     || (self.is_rejected(member.version) && !is_working);
                 follows.then_some(self.current)
             }
@@ -162,32 +161,19 @@ impl AgentType {
     }
 
     /// Whether the agent can move now. A rejected version may never wait, so its process is replaced.
-    /// So is a run that has not started. If it starts meanwhile, its calls are held until it stops.
-    pub fn can_move(&self, agent: &AgentRecord) -> bool {
-        if agent.defers_upgrade() {
-            return false;
-        }
-        agent.run.is_none()
-            || agent.is_between_turns()
-            || agent.phase == AgentPhase::Waiting
-            || (agent.phase == AgentPhase::Active
-                && (agent.is_starting() || self.has_rejected(agent)))
+    pub(crate) fn can_move(&self, member: MemberStanding) -> bool {
+        member.is_at_rest || (member.is_interruptible && self.is_rejected(member.version))
     }
 
     /// Whether a move resumes the agent. A failure that the program itself reported stands, unless
     /// its version was rejected.
-    pub fn resumes(&self, agent: &AgentRecord) -> bool {
-        match agent.program_fault() {
+    pub(crate) fn resumes(&self, member: MemberStanding) -> bool {
+        match member.fault {
             None | Some(AgentReason::UnknownOutcome) => false,
             Some(AgentReason::ProgramFailed | AgentReason::AttemptsExhausted) => {
-                self.has_rejected(agent)
+                self.is_rejected(member.version)
             }
             Some(_) => true,
         }
-    }
-
-    fn has_rejected(&self, agent: &AgentRecord) -> bool {
-        let member = agent.membership.as_deref();
-        member.is_some_and(|member| self.is_rejected(member.version))
     }
 }

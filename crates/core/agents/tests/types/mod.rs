@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
 mod rollouts;
+mod scale;
 mod schedules;
 
 use prism_types::agent::UpgradePolicy;
@@ -95,6 +96,19 @@ impl World {
         self.finish_turn(id);
         id
     }
+
+    /// Copies a sleeper whose journal is archived, until there are `count`. Keys and IDs count from 1.
+    fn copy_sleeper(&mut self, first: AgentId, count: u128) {
+        let (agent, step) = (self.agent(first), self.table.steps(first).next().unwrap());
+        let copies = (1..count).flat_map(|n| {
+            let (mut agent, mut step) = (agent.clone(), StepRecord::clone(step));
+            (agent.id, agent.name) = (AgentId(Id(n)), name(&format!("chat/{n}")));
+            step.agent = agent.id;
+            [Record::Agent(agent.into()), Record::Step(step.into())]
+        });
+        let changes = Vec::from_iter(copies.map(AgentChange::Put));
+        self.apply(&changes);
+    }
 }
 
 #[test]
@@ -110,7 +124,7 @@ fn the_first_message_creates_the_agent_in_its_own_commit() {
     let id = w.message("alice");
     assert_eq!((w.agent(id).parent, w.agent(id).counts.messages), (None, 1));
     assert_eq!(w.message("alice"), id);
-    assert_eq!(w.table.agents().len(), 1);
+    assert_eq!(w.table.agent_count(), 1);
 }
 
 #[test]
@@ -122,7 +136,7 @@ fn a_refused_message_creates_nothing() {
     for to in ["chat/alice/child", "other/alice", "chat"] {
         assert_eq!(w.rejects(send(to, "1")).reason, Reason::NotFound);
     }
-    assert_eq!(w.table.agents().len(), 0);
+    assert_eq!(w.table.agent_count(), 0);
 }
 
 #[test]
@@ -156,7 +170,7 @@ fn distinct_keys_have_distinct_agents() {
     for key in keys {
         w.message(key);
     }
-    assert_eq!(w.table.agents().len(), keys.len());
+    assert_eq!(w.table.agent_count(), keys.len());
     for key in ["", "..", "a b", "a%2Fb", "a*", "ä", &"k".repeat(257)] {
         assert!(format!("chat/{key}").parse::<AgentName>().is_err(), "{key}");
     }

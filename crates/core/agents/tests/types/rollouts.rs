@@ -32,38 +32,12 @@ impl World {
 fn ten_thousand_sleepers_change_version_without_waking_across_a_leader_change() {
     const COUNT: usize = 10_000;
     let mut w = deployed();
+    w.skips_twin = true;
     let first = w.sleeper("0");
     w.archive(first);
     // Copies are much quicker than 10,000 turns.
-    let (agent, step) = (
-        w.agent(first).clone(),
-        w.table.steps(first).next().unwrap().clone(),
-    );
-    let copies = (1..COUNT as u128).flat_map(|n| {
-        let (id, name) = (AgentId(Id(n)), name(&format!("chat/{n}")));
-        let step = StepRecord {
-            agent: id,
-            ..StepRecord::clone(&step)
-        };
-        [
-            Record::Agent(
-                AgentRecord {
-                    id,
-                    name,
-                    ..agent.clone()
-                }
-                .into(),
-            ),
-            Record::Step(step.into()),
-        ]
-    });
-    for record in copies {
-        w.store.insert(
-            record.key().to_string(),
-            named::append(&record, Vec::new()).unwrap(),
-        );
-        w.table.apply(&AgentChange::Put(record));
-    }
+    let agent = w.agent(first).clone();
+    w.copy_sleeper(first, COUNT as u128);
     w.run(deploy("v2"));
     w.run(C::Tick);
     assert!(w.chat().sweep.is_some());

@@ -49,7 +49,7 @@ fn without_a_key_each_due_time_gets_an_agent() {
 fn a_full_quota_is_reported() {
     let mut w = scheduled(Some("nightly"));
     w.settle(fire(0, false));
-    assert_eq!(w.table.agents().len(), 0);
+    assert_eq!(w.table.agent_count(), 0);
     assert!(w.chat().schedule.as_ref().unwrap().error.is_some());
 }
 

@@ -1,7 +1,9 @@
 //! Tests agents through the state machine and the controller together.
 
+mod cold;
 mod jobs;
 mod records;
+mod restore;
 mod runs;
 mod types;
 mod usage;

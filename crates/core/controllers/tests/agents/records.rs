@@ -7,7 +7,7 @@ use prism_state::{
 
 use super::*;
 
-fn team(require_microvm: bool) -> Command {
+pub(super) fn team(require_microvm: bool) -> Command {
     Command::Access(AccessCommand::PutNamespace {
         name: "team".parse().unwrap(),
         quota: Quota::default(),
@@ -16,7 +16,7 @@ fn team(require_microvm: bool) -> Command {
     })
 }
 
-fn cancel(n: u128) -> Command {
+pub(super) fn cancel(n: u128) -> Command {
     Command::Agent(AgentStateCommand::Table(AgentCommand::Cancel(AgentId(Id(
         n,
     )))))
@@ -44,6 +44,7 @@ pub(super) fn restored(old: &TestCluster) -> TestCluster {
         &of,
         None,
         new.now,
+        None,
     )
     .unwrap();
     let entries = records.first.into_iter().chain(records.last);
@@ -170,11 +171,11 @@ fn retention_removes_only_old_finished_agents() {
         c.run(cancel(n));
     }
     c.expire_after(23);
-    assert_eq!(c.state.agents().agents().len(), 4);
+    assert_eq!(c.state.agents().agent_count(), 4);
     c.expire_after(2);
     assert_eq!(
         (
-            c.state.agents().agents().len(),
+            c.state.agents().agent_count(),
             c.state.agent_specs().count()
         ),
         (1, 1)

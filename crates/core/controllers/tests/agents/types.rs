@@ -136,13 +136,13 @@ fn missed_times_fire_once() {
     let mut c = deployed("type: {schedule: {cron: '@hourly'}}");
     c.now = c.now.after(Millis::DAY);
     c.advance(3);
-    assert_eq!(c.state.agents().agents().len(), 1);
+    assert_eq!(c.state.agents().agent_count(), 1);
 }
 
 #[test]
 fn a_restore_repeats_no_due_time() {
     let c = records::restored(&deployed("type: {schedule: {cron: '@hourly'}}"));
-    assert_eq!(c.state.agents().agents().len(), 0);
+    assert_eq!(c.state.agents().agent_count(), 0);
 }
 
 #[test]
@@ -213,5 +213,5 @@ fn a_rollback_brings_back_a_schedule_without_its_missed_times() {
     roll_back(&mut c);
     c.advance(1);
     assert_eq!(next_due(&c), Some(due.after(Millis::DAY)));
-    assert_eq!(c.state.agents().agents().len(), 0);
+    assert_eq!(c.state.agents().agent_count(), 0);
 }

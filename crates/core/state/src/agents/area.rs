@@ -10,7 +10,7 @@ use crate::decide::draft::ChangeBuilder;
 use crate::decide::restore::{RestoreBuilder, RestoreConflicts};
 use crate::load::StoredRecord;
 use crate::prefix::Prefix;
-use crate::{AgentStateCommand, Change, Command, CorruptRecord, DataFormat, InstanceChange, State};
+use crate::{Change, CorruptRecord, State};
 
 pub(crate) struct Agents;
 
@@ -42,7 +42,7 @@ impl Area for Agents {
 
     fn restore_conflicts(&self, state: &State, conflicts: &mut RestoreConflicts) {
         let first = state.agents.agents().next().map(|it| it.name.to_string());
-        conflicts.add("agent", state.agents.agents().len(), first);
+        conflicts.add("agent", state.agents.agent_count(), first);
         let first = state.agents.types().next().map(|it| it.name.to_string());
         conflicts.add("agent type", state.agents.types().count(), first);
         let namespaces = || state.namespaces.0.keys();
@@ -52,14 +52,7 @@ impl Area for Agents {
     }
 
     fn restore(&self, builder: &mut RestoreBuilder, target: &State) -> Result<(), Rejection> {
-        builder.end_agent_runs()?;
-        builder.hold_agents()?;
-        builder.apply(super::decide::types::skip_missed(
-            &builder.state,
-            builder.now,
-        ));
-        builder.apply(super::decide::runs::skip_fences(&builder.state, target));
-        Ok(())
+        builder.restore_agents(target)
     }
 
     fn step_clock(&self, d: &mut ChangeBuilder<'_>, step: ClockStep) {
@@ -80,7 +73,7 @@ impl Area for Agents {
     }
 
     fn remove_namespace(&self, d: &mut ChangeBuilder<'_>, name: &Name) -> Result<(), Rejection> {
-        if d.state.agents.namespace_bytes(name) > 0 {
+        if d.state.agents.uses_namespace(name) {
             let why = format!(
                 "namespace {name} has finished agents or shared keys that must be removed first"
             );
@@ -111,54 +104,6 @@ impl State {
                 ));
             }
             self.apply_agent_change(&AgentChange::Put(record));
-        }
-        Ok(())
-    }
-}
-
-impl RestoreBuilder {
-    /// Ends the agents' runs after a restore. This includes pending runs, whose specs hold outdated
-    /// fencing tokens.
-    fn end_agent_runs(&mut self) -> Result<(), Rejection> {
-        let runs = self
-            .state
-            .instances()
-            .filter_map(|run| Some((run.parent.agent()?, run.clone())));
-        for (agent, mut run) in runs.collect::<Vec<_>>() {
-            run.expires = None;
-            self.apply(vec![Change::Instance(InstanceChange::Put(run))]);
-            self.apply(Vec::from_iter(super::decide::runs::stop_meter(
-                &self.state,
-                agent,
-            )));
-            for command in [
-                Command::Agent(AgentStateCommand::StopRun(agent)),
-                Command::Agent(AgentStateCommand::EndRun(agent)),
-            ] {
-                self.apply(crate::decide::decide(&self.state, &command, self.now)?.changes);
-            }
-        }
-        Ok(())
-    }
-
-    /// Marks the agents as restored from a backup. Their jobs are paused at once, before the scheduler
-    /// can start them.
-    fn hold_agents(&mut self) -> Result<(), Rejection> {
-        let table = &self.state.agents;
-        let agents = table.agents().map(|agent| {
-            Command::Agent(AgentStateCommand::Table(AgentCommand::MarkRestored(
-                agent.id,
-            )))
-        });
-        let jobs = table.job_steps().filter_map(|step| step.job());
-        let commands =
-            Vec::from_iter(agents.chain(jobs.map(AgentStateCommand::SyncJob).map(Command::Agent)));
-        if !commands.is_empty() || table.types().next().is_some() {
-            // An older server would ignore the marks, and this server is the only one so far.
-            self.state.meta.data_format = self.state.data_format().max(DataFormat::Volumes);
-        }
-        for command in commands {
-            self.apply(crate::decide::decide(&self.state, &command, self.now)?.changes);
         }
         Ok(())
     }

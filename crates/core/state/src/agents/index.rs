@@ -44,7 +44,7 @@ impl State {
     #[inline(never)]
     pub(crate) fn apply_agent_change(&mut self, change: &AgentChange) {
         if let Some((id, new)) = changed_agent(change) {
-            if let Some(old) = self.agents.agent(id)
+            if let Some(old) = self.agents.resident_agent(id)
                 && let Some(queue) = self.backlog_of(old)
             {
                 remove_from(&mut self.index.agent_backlog, &queue, &position(old));
@@ -70,7 +70,7 @@ impl State {
         }
     }
 
-    /// Every stored record that belongs to agents.
+    /// Every resident record that belongs to agents.
     pub(crate) fn agent_changes(&self) -> impl Iterator<Item = Change> {
         let (programs, jobs) = (self.agent_programs.iter(), self.agent_job_usage.iter());
         programs

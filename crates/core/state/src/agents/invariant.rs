@@ -3,9 +3,22 @@
 use crate::State;
 
 impl State {
+    /// Reads every cold agent, and checks its invariants and the cold indexes.
+    ///
+    /// # Errors
+    /// Describes the first violation.
+    pub fn check_cold_agents(&self) -> Result<(), String> {
+        self.agents.check_cold()?;
+        let mut programs = self.agents.cold_classes().map(|(class, _)| class.program);
+        match programs.find(|digest| self.program_with(digest).is_none()) {
+            Some(digest) => Err(format!("the program {digest} of a cold agent is missing")),
+            None => Ok(()),
+        }
+    }
+
     pub(crate) fn check_agents(&self) -> Result<(), String> {
         self.agents.check()?;
-        for agent in self.agents.agents() {
+        for agent in self.agents.resident() {
             let parent = self
                 .agent_instance(agent)
                 .and_then(|run| run.parent.agent());

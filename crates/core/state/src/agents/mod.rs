@@ -8,6 +8,7 @@ mod frozen;
 pub(crate) mod index;
 mod invariant;
 mod key;
+mod restore;
 pub(crate) mod rights;
 pub(crate) mod spec;
 pub(crate) mod types;

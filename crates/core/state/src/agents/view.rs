@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use prism_agents::{AgentName, AgentRecord, AgentTable, JobWant, Usage};
+use prism_agents::{AgentName, AgentRecord, AgentTable, Digest, JobWant, Usage};
 use prism_spec::{AgentProgram, InstanceSpec};
 use prism_types::{JobId, Name, Reason, Rejection};
 
@@ -50,7 +50,12 @@ impl State {
 
     /// An agent's program.
     pub fn agent_program(&self, agent: &AgentRecord) -> Option<&Arc<AgentProgram>> {
-        Some(&self.agent_programs.get(&agent.program)?.program)
+        self.program_with(&agent.program)
+    }
+
+    /// The agent program with this digest.
+    pub fn program_with(&self, digest: &Digest) -> Option<&Arc<AgentProgram>> {
+        Some(&self.agent_programs.get(digest)?.program)
     }
 
     /// The instance specs of all programs that Prism runs.
@@ -61,7 +66,7 @@ impl State {
             .map(|program| &*program.instance)
     }
 
-    /// An agent that can run again and whose spec passes `uses`.
+    /// The oldest agent that can run again and whose spec passes `uses`.
     pub fn agent_using(&self, uses: impl Fn(&InstanceSpec) -> bool) -> Option<&Arc<AgentRecord>> {
         let programs: BTreeSet<_> = (self.agent_programs.iter())
             .filter(|(_, stored)| !stored.program.external && uses(&stored.program.instance))
@@ -70,10 +75,16 @@ impl State {
         if programs.is_empty() {
             return None;
         }
-        self.agents.agents().find(|agent| {
-            let is_final = agent.is_finished() && !agent.can_continue();
-            (!is_final || agent.run.is_some()) && agent.programs().any(|it| programs.contains(&it))
-        })
+        let table = &self.agents;
+        let resident = table.resident().find(|agent| {
+            (agent.can_continue() || agent.run.is_some())
+                && agent.programs().any(|it| programs.contains(&it))
+        });
+        // A cold agent has no run and no pending upgrade.
+        let cold = (programs.iter().flat_map(|it| table.cold_classes_of(it)))
+            .filter(|(class, _)| class.can_continue)
+            .filter_map(|(class, _)| Some(table.cold_members(&class).next()?.0));
+        table.agent(cold.chain(resident.map(|agent| agent.id)).min()?)
     }
 
     /// The instance of an agent's current run.

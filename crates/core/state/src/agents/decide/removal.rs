@@ -1,6 +1,6 @@
 //! Removes finished agents by age, and with their namespace.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use prism_agents::{AgentChange, AgentCommand, RecordKey};
 use prism_types::{AgentId, Millis, Name, Reason, Rejection};
@@ -14,31 +14,28 @@ const CHANGES_MAX: usize = 5_000;
 /// Applies the retention policy's `age`. Sub-agents are removed with their top-level agent.
 pub(crate) fn expire(d: &mut ChangeBuilder<'_>, least: Millis) {
     let (state, now) = (d.state, d.now);
-    let ages: BTreeMap<&Name, Millis> = (state.namespaces.0.keys())
-        .filter(|name| state.agents.namespace_bytes(name) > 0)
+    let expired = (state.namespaces.0.keys())
+        .filter(|name| state.agents.uses_namespace(name))
         .filter_map(|name| Some((name, state.limits(Some(name), now).age?.max(least))))
-        .collect();
-    let Some(shortest) = ages.values().min() else {
-        return;
-    };
-    let old = state
-        .agents
-        .finished()
-        .take_while(|(at, _)| state.is_older(*at, *shortest, now));
-    let expired = old.filter_map(|(at, id)| {
-        let age = ages.get(&state.agents.agent(id)?.namespace)?;
-        state.is_older(at, *age, now).then_some(id)
-    });
+        .flat_map(|(name, age)| {
+            let finished = state.agents.finished_in(name);
+            finished.take_while(move |(at, _)| state.is_older(*at, age, now))
+        })
+        .map(|(_, id)| id);
     delete(d, expired);
 }
 
 /// Checks that all agents of a namespace have finished and stopped.
 pub(crate) fn check_finished(state: &State, name: &Name) -> Result<(), Rejection> {
-    match state
-        .agents
-        .agents_in(name, None)
-        .find(|agent| !agent.is_finished() || agent.run.is_some())
-    {
+    let table = &state.agents;
+    let resident = (table.resident())
+        .find(|agent| agent.namespace == *name && (!agent.is_finished() || agent.run.is_some()));
+    let classes = (table.cold_unfinished_in(name) > 0).then(|| table.cold_classes());
+    let cold = (classes.into_iter().flatten())
+        .filter(|(class, _)| class.namespace == *name && !class.state.is_finished())
+        .filter_map(|(class, _)| Some(table.cold_members(&class).next()?.0));
+    let oldest = cold.chain(resident.map(|agent| agent.id)).min();
+    match oldest.and_then(|id| table.agent(id)) {
         Some(agent) => Err(Rejection::retryable(
             Reason::WrongState,
             format!(

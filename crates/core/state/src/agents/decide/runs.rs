@@ -3,9 +3,7 @@
 
 use std::sync::Arc;
 
-use prism_agents::{
-    AgentChange, AgentCommand, AgentRecord, CommandReply, Record, RecordKey, RunEnd, StepRecord,
-};
+use prism_agents::{AgentChange, AgentCommand, CommandReply, Record, RunEnd};
 use prism_types::{AgentId, InstanceId, InstancePhase, InstanceState, Reason, Rejection};
 
 use crate::decide::draft::ChangeBuilder;
@@ -15,9 +13,6 @@ use crate::workloads::decide::replica::derived_id;
 use crate::{
     AgentStateChange, Change, InstanceChange, InstanceRecord, NodeAffinity, Parent, Reply, State,
 };
-
-/// A restore skips this many fences and key versions, which the old cluster may have used after the backup.
-const RESTORE_GAP: u64 = 1 << 32;
 
 pub(crate) fn start(d: &mut ChangeBuilder<'_>, id: AgentId) -> Result<Reply, Rejection> {
     let state = d.state;
@@ -134,45 +129,6 @@ pub(crate) fn stop_meter(state: &State, id: AgentId) -> Option<Change> {
     Some(Change::Agent(AgentStateChange::Table(AgentChange::Put(
         Record::Agent(agent),
     ))))
-}
-
-/// Raises the fences and the key version of a restored state. `own` is the receiving cluster.
-pub(crate) fn skip_fences(state: &State, own: &State) -> Vec<Change> {
-    let skip = |number: u64| number.saturating_add(RESTORE_GAP);
-    let mut records = Vec::new();
-    for agent in state.agents.agents().filter(|agent| agent.fence > 0) {
-        let fence = skip(agent.fence);
-        records.push(Record::Agent(Arc::new(AgentRecord {
-            fence,
-            ..(**agent).clone()
-        })));
-        for step in state
-            .agents
-            .steps(agent.id)
-            .filter(|step| step.awaited == agent.fence)
-        {
-            records.push(Record::Step(Arc::new(StepRecord {
-                awaited: fence,
-                ..(**step).clone()
-            })));
-        }
-    }
-    let version = |of: &State| match of.agents.record(&RecordKey::KeyVersion)? {
-        Record::KeyVersion(version) => Some(version),
-        _ => None,
-    };
-    records.extend(
-        version(state)
-            .max(version(own))
-            .map(skip)
-            .map(Record::KeyVersion),
-    );
-    records
-        .into_iter()
-        .map(AgentChange::Put)
-        .map(AgentStateChange::Table)
-        .map(Change::Agent)
-        .collect()
 }
 
 fn current(state: &State, id: AgentId) -> Result<&InstanceRecord, Rejection> {

@@ -1,0 +1,68 @@
+//! The number of cold keys that an operation reads does not depend on the number of agents.
+
+use super::*;
+
+/// Both sizes exceed the two pages that a batch reads.
+const SIZES: [u128; 2] = [1_500, 3_000];
+
+fn fleet(count: u128) -> World {
+    let mut w = deployed();
+    let first = w.sleeper("first");
+    w.archive(first);
+    w.copy_sleeper(first, count);
+    w
+}
+
+#[test]
+fn commands_and_queries_read_the_same_at_two_sizes() {
+    let reads = SIZES.map(|count| {
+        let mut w = fleet(count);
+        let before = w.twin.table.cold_keys().reads();
+        w.message("7");
+        w.message("new");
+        w.run(C::Cancel(AgentId(Id(8))));
+        w.run(deploy("v2"));
+        w.run(C::Tick);
+        let table = &w.twin.table;
+        assert!(table.rollout_plan(w.chat()).now > 0);
+        assert_eq!(table.agent_count() as u128, count + 1);
+        assert_eq!(table.attention().count(), 1);
+        let page = |state| {
+            let all = table.candidates(None, ScanOrder::Descending, move |it| it.state == state);
+            all.take(10).count()
+        };
+        assert_eq!(page(AgentState::Waiting), 10);
+        assert_eq!(page(AgentState::Failed), 0);
+        table.cold_keys().reads() - before
+    });
+    assert_eq!(reads[0], reads[1]);
+}
+
+#[test]
+fn each_batch_of_a_rollout_cools_again_at_once() {
+    let mut w = fleet(SIZES[0]);
+    w.run(deploy("v2"));
+    while w.chat().sweep.is_some() {
+        w.run(C::Tick);
+        assert_eq!(w.twin.table.resident().len(), 0);
+    }
+    let versions = w.twin.table.version_counts(w.chat().id);
+    assert_eq!(Vec::from_iter(versions.into_keys()), [2]);
+}
+
+#[test]
+fn a_batch_ends_early_if_its_agents_are_large() {
+    let mut w = deployed();
+    let ids = Vec::from_iter((0..80).map(|n| w.message(&n.to_string())));
+    let body = format!("{:?}", "x".repeat(1_000));
+    for id in ids {
+        for _ in 0..40 {
+            w.run(send(w.agent(id).name.as_str(), &body));
+        }
+        w.run(C::Pause(id));
+    }
+    w.run(deploy("v2"));
+    let tick = decide(&w.twin.table, &C::Tick, w.now).unwrap();
+    let agents = tick.changes.iter().filter_map(|it| it.key()?.agent());
+    assert!((1..80).contains(&agents.count()));
+}

@@ -126,6 +126,11 @@ fn a_shell_program_cancels_times_out_and_backs_off() {
 }
 
 #[test]
+fn cold_jobs_and_agents_work_across_a_restart() {
+    run(AS_ROOT, "cold-records.sh");
+}
+
+#[test]
 #[long]
 #[needs(root)]
 fn a_failing_version_of_a_type_halts_and_is_rolled_back() {
@@ -313,6 +318,13 @@ fn removal_leaves_no_process_or_file_on_the_node() {
 #[needs(root)]
 fn only_a_removed_agents_stored_data_is_collected() {
     run(AS_ROOT, "collection.sh");
+}
+
+#[test]
+#[long]
+#[needs(root)]
+fn a_cold_agents_stored_data_survives_collection_and_is_repaired() {
+    run(AS_ROOT, "cold-collection.sh");
 }
 
 /// `PRISM_AGENT_CHAOS` overrides the size: agents, agents at a time, steps and kills.

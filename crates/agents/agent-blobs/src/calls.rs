@@ -32,6 +32,23 @@ pub enum BlobCall {
     List(Name, Option<ObjectId>),
     /// Removes the objects that were not stored or touched since they were listed.
     Remove(Name, Vec<ListedObject>),
+    /// Moves a batch of new objects into their shards, which are directories for each first byte
+    /// of the digest. Needs data format 5, because earlier versions do not look there.
+    Shard(Name),
+    /// Like [`Self::List`], but reads only the shards of the page. It omits objects that were stored
+    /// after the last [`ShardProgress::Complete`]. Needs data format 5.
+    ListShards(Name, Option<ObjectId>),
+}
+
+/// The state of a namespace after [`BlobCall::Shard`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ShardProgress {
+    /// The namespace has too few objects to need shards.
+    Unsharded,
+    /// More objects are waiting to be moved.
+    Partial,
+    /// Every object that was stored before the call is in its shard.
+    Complete,
 }
 
 /// An object in a store.
@@ -56,4 +73,6 @@ pub enum BlobAnswer {
     Namespaces(Vec<Name>),
     /// A page of objects, and whether another follows.
     Page(Vec<ListedObject>, bool),
+    /// The response to [`BlobCall::Shard`].
+    Sharded(ShardProgress),
 }

@@ -1,67 +1,78 @@
-//! Repair and garbage collection. A pass copies live objects to the servers that lack them, and
-//! removes objects that were neither referenced nor pinned in two consecutive passes.
+//! Garbage collection. A pass repairs a namespace, and removes the objects that were unreferenced
+//! in two consecutive passes and were not pinned in between.
 //!
 //! A save cannot lose the race with a pass. It either holds a pin, or stores or touches the object,
 //! which changes the stamp that the removal depends on. The stamp also defeats a deposed leader's
 //! delayed removal. The second pass gives time to readers, and to uploads under a previous leader.
 
-use std::collections::{BTreeMap, BTreeSet, HashSet};
-use std::hash::{BuildHasher, RandomState};
+use std::collections::{BTreeMap, BTreeSet};
 
 use prism_types::{Name, NodeId};
 
-use crate::{
-    BlobAnswer, BlobCall, BlobError, BlobRequest, FULL_BATCH, ListedObject, ObjectId,
-    ReplicatedBlobs, Root, ServerSet, TOUCH_BATCH,
-};
-
-/// An unchanged namespace is still checked once in this many passes, to find deleted copies.
-const FULL_PASS_INTERVAL: u64 = 20;
-
-type GarbageLists = BTreeMap<NodeId, HashSet<ListedObject>>;
-
-/// The findings of the previous pass.
-#[derive(Debug, Default)]
-pub(crate) struct CollectorState {
-    passes: u64,
-    garbage: BTreeMap<Name, GarbageLists>,
-    /// A hash of the roots and servers of each namespace that needed no more work.
-    clean: BTreeMap<Name, u64>,
-    hasher: RandomState,
-}
+use crate::repair::NamespaceRepair;
+use crate::schedule::{NamespaceStatus, PassCounts};
+use crate::survey::{ObjectSurvey, SurveyedObject};
+use crate::{BlobAnswer, BlobCall, BlobError, ListedObject, LiveRoots, ReplicatedBlobs, ServerSet};
 
 impl ReplicatedBlobs {
-    /// Waits for a running pass, and delays further ones until the guard is dropped.
+    /// Until the guard is dropped, no object is removed and no pass begins.
     pub async fn suspend_collection(&self) -> impl Send + use<> {
-        self.ledger.collector.clone().lock_owned().await
+        self.ledger.suspension.clone().lock_owned().await
     }
 
-    /// Copies every live object to every connected server except `leaving`. Continues after errors
-    /// and returns one.
-    pub async fn repair(&self, leaving: Option<NodeId>) -> Result<(), BlobError> {
-        let (mut servers, mut result) = (self.cluster.servers().await, Ok(()));
-        servers.connected.retain(|server| Some(*server) != leaving);
-        if servers.connected.is_empty() {
-            return Err(BlobError::Unavailable(
-                "no server is connected to take copies; try again".to_owned(),
-            ));
+    /// Ages the pins of uploads. The owner calls this regularly, also during a pass.
+    pub fn expire_pins(&self) {
+        self.ledger.pins.advance();
+    }
+
+    /// Runs one round: a pass for each namespace that is due. Continues after errors and returns one.
+    pub async fn collect(&self) -> Result<(), BlobError> {
+        let mut schedule = self.ledger.schedule.lock().await;
+        let (summaries, servers) = (
+            self.cluster.summaries().await?,
+            self.cluster.servers().await,
+        );
+        let mut namespaces = self.stored_namespaces(&servers).await;
+        namespaces.extend(summaries.keys().cloned());
+        schedule.retain(&namespaces);
+        let mut due = BTreeMap::new();
+        for name in namespaces {
+            let status = NamespaceStatus {
+                roots: summaries.get(&name).copied().unwrap_or_default(),
+                servers: servers.clone(),
+            };
+            let uploads = self.ledger.pins.take_uploads(&name);
+            let is_due = schedule.advance(&name, &status, uploads);
+            if is_due || self.ledger.failed.lock().contains(&name) {
+                due.insert(name, status);
+            }
         }
-        for (namespace, roots) in self.cluster.roots().await? {
-            result = result.and(self.survey(&namespace, &roots, &servers).await.1);
+        if due.is_empty() {
+            return Ok(());
+        }
+        // During a restore, the roots lack objects whose pins have expired.
+        let suspension = self.ledger.suspension.lock().await;
+        let names = due.keys().cloned().collect();
+        let roots = self.cluster.roots(names).await?;
+        drop(suspension);
+        let mut result = Ok(());
+        for (name, status) in due {
+            self.ledger.failed.lock().remove(&name);
+            let passed = self.pass(&roots, &name, servers.clone()).await;
+            self.ledger.pins.settle(&name);
+            match passed {
+                Ok(counts) => schedule.record(name, status, counts),
+                Err(error) => {
+                    self.ledger.failed.lock().insert(name);
+                    result = result.and(Err(error));
+                }
+            }
         }
         result
     }
 
-    /// Runs one pass. Continues after errors and returns one.
-    pub async fn collect(&self) -> Result<(), BlobError> {
-        let mut state = self.ledger.collector.lock().await;
-        let mut earlier = std::mem::take(&mut state.garbage);
-        let clean = std::mem::take(&mut state.clean);
-        state.passes += 1;
-        // Before the roots are read, so that they include every commit whose pins expire here.
-        self.ledger.pins.advance();
-        let (roots, servers) = (self.cluster.roots().await?, self.cluster.servers().await);
-        let mut namespaces = BTreeSet::from_iter(roots.keys().cloned());
+    async fn stored_namespaces(&self, servers: &ServerSet) -> BTreeSet<Name> {
+        let mut namespaces = BTreeSet::new();
         for server in &servers.connected {
             if let Ok(BlobAnswer::Namespaces(names)) =
                 self.cluster.call(*server, BlobCall::Namespaces).await
@@ -69,126 +80,52 @@ impl ReplicatedBlobs {
                 namespaces.extend(names);
             }
         }
-        let mut result = Ok(());
-        for namespace in namespaces {
-            let roots = roots.get(&namespace).map_or(&[][..], Vec::as_slice);
-            let fingerprint =
-                state
-                    .hasher
-                    .hash_one((roots, &servers, state.passes / FULL_PASS_INTERVAL));
-            let is_idle = self.ledger.pins.of(&namespace).is_empty();
-            if is_idle && clean.get(&namespace) == Some(&fingerprint) {
-                state.clean.insert(namespace, fingerprint);
+        namespaces
+    }
+
+    async fn pass(
+        &self,
+        roots: &LiveRoots,
+        namespace: &Name,
+        servers: ServerSet,
+    ) -> Result<PassCounts, BlobError> {
+        let mut survey = ObjectSurvey::new(self, roots, namespace, servers);
+        let mut repair = NamespaceRepair::new(self, namespace, None);
+        let (mut counts, mut removed) = (PassCounts::default(), Ok(()));
+        while let Some(mut batch) = survey.next_batch().await {
+            repair.add_copies(&survey.servers.connected, &batch).await;
+            counts.objects += batch.len() as u64;
+            batch.retain(|object| !object.is_live);
+            if batch.is_empty() || survey.unmarked.is_some() {
                 continue;
             }
-            let (garbage, repaired) = self.survey(&namespace, roots, &servers).await;
-            if is_idle && repaired.is_ok() && garbage.values().all(HashSet::is_empty) {
-                state.clean.insert(namespace.clone(), fingerprint);
-            }
-            result = result.and(repaired);
-            for (server, mut expired) in earlier.remove(&namespace).unwrap_or_default() {
-                expired
-                    .retain(|object| garbage.get(&server).is_some_and(|now| now.contains(object)));
-                result = result.and(self.remove(&namespace, server, expired).await);
-            }
-            state.garbage.insert(namespace, garbage);
+            let _suspension = self.ledger.suspension.lock().await;
+            let unreferenced = batch.len();
+            self.ledger.pins.retain_expired(namespace, &mut batch);
+            counts.garbage += (unreferenced - batch.len()) as u64;
+            counts.objects -= batch.len() as u64;
+            removed = removed.and(self.remove(namespace, batch).await);
         }
-        result
-    }
-
-    /// Repairs a namespace and returns each server's garbage.
-    async fn survey(
-        &self,
-        namespace: &Name,
-        roots: &[Root],
-        servers: &ServerSet,
-    ) -> (GarbageLists, Result<(), BlobError>) {
-        let (live, failure) = self.reachable(namespace, roots).await;
-        let traversed = failure.map_or(Ok(()), |error| tolerate_loss(namespace, error));
-        let (mut garbage, mut result) = (GarbageLists::new(), traversed.clone());
-        for server in &servers.connected {
-            let (missing, mut unused) = match self.compare(namespace, *server, &live).await {
-                Ok(difference) => difference,
-                Err(error) => {
-                    result = Err(error);
-                    continue;
-                }
-            };
-            result = result.and(self.copy(namespace, *server, &missing).await);
-            if traversed.is_ok() {
-                let pinned: HashSet<_> = self.ledger.pins.of(namespace).into_iter().collect();
-                unused.retain(|object| !pinned.contains(&object.id));
-                garbage.insert(*server, unused);
-            }
-        }
-        (garbage, result)
-    }
-
-    /// Returns the live objects that a server lacks, and the other objects that it has.
-    async fn compare(
-        &self,
-        namespace: &Name,
-        server: NodeId,
-        live: &HashSet<ObjectId>,
-    ) -> Result<(Vec<ObjectId>, HashSet<ListedObject>), BlobError> {
-        let (mut missing, mut unused, mut after) = (live.clone(), HashSet::new(), None);
-        loop {
-            let call = BlobCall::List(namespace.clone(), after);
-            let BlobAnswer::Page(page, has_more) = self.cluster.call(server, call).await? else {
-                return Err(BlobError::unexpected_answer());
-            };
-            after = page.last().map(|object| object.id);
-            for object in page {
-                missing.remove(&object.id);
-                unused.extend((!live.contains(&object.id)).then_some(object));
-            }
-            if !has_more {
-                return Ok((Vec::from_iter(missing), unused));
-            }
-        }
-    }
-
-    async fn copy(
-        &self,
-        namespace: &Name,
-        server: NodeId,
-        ids: &[ObjectId],
-    ) -> Result<(), BlobError> {
-        let mut failure = None;
-        for batch in ids.chunks(FULL_BATCH) {
-            let mut objects = Vec::new();
-            for found in self.find(namespace, batch).await {
-                match found {
-                    Ok(object) => objects.push(object),
-                    Err(lost @ BlobError::Lost(_)) => failure = failure.or(Some(lost)),
-                    Err(error) => failure = Some(error),
-                }
-            }
-            let call = BlobCall::Request(namespace.clone(), BlobRequest::Put(objects));
-            self.cluster.call(server, call).await?;
-        }
-        failure.map_or(Ok(()), |error| tolerate_loss(namespace, error))
+        repair.finish(survey).and(removed).map(|()| counts)
     }
 
     async fn remove(
         &self,
         namespace: &Name,
-        server: NodeId,
-        objects: HashSet<ListedObject>,
+        objects: Vec<SurveyedObject>,
     ) -> Result<(), BlobError> {
-        for batch in Vec::from_iter(objects).chunks(TOUCH_BATCH) {
-            let call = BlobCall::Remove(namespace.clone(), batch.to_vec());
-            self.cluster.call(server, call).await?;
+        let mut by_server = BTreeMap::<NodeId, Vec<ListedObject>>::new();
+        for SurveyedObject { id, copies, .. } in objects {
+            for (server, stamp) in copies {
+                let listed = by_server.entry(server).or_default();
+                listed.push(ListedObject { id, stamp });
+            }
         }
-        Ok(())
+        let mut result = Ok(());
+        for (server, listed) in by_server {
+            let call = BlobCall::Remove(namespace.clone(), listed);
+            result = result.and(self.cluster.call(server, call).await.map(drop));
+        }
+        result
     }
-}
-
-/// One agent's lost data must not stop the maintenance of the others' data.
-fn tolerate_loss(namespace: &Name, error: BlobError) -> Result<(), BlobError> {
-    let BlobError::Lost(_) = error else {
-        return Err(error);
-    };
-    tracing::error!(%namespace, %error, "cannot repair agent data");
-    Ok(())
 }

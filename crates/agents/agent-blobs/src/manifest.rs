@@ -29,12 +29,12 @@ const FORMAT: u8 = 1;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Manifest {
     /// Sorted by path, so a directory precedes its contents. The root has no entry.
-    pub entries: Vec<Entry>,
+    pub entries: Vec<ManifestEntry>,
 }
 
 /// A file, directory or link. `L` identifies the first name of a hard-linked file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Entry<L = u32> {
+pub struct ManifestEntry<L = u32> {
     /// Relative to the root, and not always UTF-8.
     pub path: Vec<u8>,
     /// Permission bits.
@@ -45,7 +45,7 @@ pub struct Entry<L = u32> {
     pub kind: EntryKind<L>,
 }
 
-/// The type and content of an [`Entry`].
+/// The type and content of a [`ManifestEntry`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum EntryKind<L = u32> {
     /// A directory.
@@ -88,7 +88,7 @@ impl FileContent {
     }
 }
 
-impl<L> Entry<L> {
+impl<L> ManifestEntry<L> {
     /// Returns the content of an [`EntryKind::File`].
     pub fn content(&self) -> Option<&FileContent> {
         match &self.kind {
@@ -105,8 +105,8 @@ impl<L> Entry<L> {
         }
     }
 
-    pub(crate) fn map_link<M>(&self, map: impl FnOnce(&L) -> M) -> Entry<M> {
-        Entry {
+    pub(crate) fn map_link<M>(&self, map: impl FnOnce(&L) -> M) -> ManifestEntry<M> {
+        ManifestEntry {
             path: self.path.clone(),
             mode: self.mode,
             modified: self.modified,
@@ -161,13 +161,13 @@ impl Manifest {
 
     /// The total size of all files, without holes.
     pub fn stored_bytes(&self) -> u64 {
-        let files = self.entries.iter().filter_map(Entry::content);
+        let files = self.entries.iter().filter_map(ManifestEntry::content);
         files.map(FileContent::stored_bytes).sum()
     }
 
     /// The chunks of all files.
     pub fn objects(&self) -> HashSet<ObjectId> {
-        let files = self.entries.iter().filter_map(Entry::content);
+        let files = self.entries.iter().filter_map(ManifestEntry::content);
         files.flat_map(FileContent::objects).collect()
     }
 

@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::manifest::{decode_list, invalid, is_path};
 use crate::{
-    BlobError, BlobRef, Entry, FileContent, MAX_BLOB_BYTES, MAX_DIRECTORY_BYTES, MAX_ENTRIES,
-    Manifest, Object, ObjectId, split,
+    BlobError, BlobRef, FileContent, MAX_BLOB_BYTES, MAX_DIRECTORY_BYTES, MAX_ENTRIES, Manifest,
+    ManifestEntry, Object, ObjectId, split,
 };
 
 /// The average number of entries in a page. It balances a page's size with that of the page list.
@@ -23,7 +23,7 @@ const PAGE_FORMAT: u8 = 3;
 const PAGES_BYTES_MAX: u64 = 4 * MAX_BLOB_BYTES as u64;
 
 /// An entry whose hard link names a path, because an index would change with earlier pages.
-pub type PageEntry = Entry<Vec<u8>>;
+pub type PageEntry = ManifestEntry<Vec<u8>>;
 
 /// A page and its totals, from which the leader checks limits without reading the page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -95,7 +95,7 @@ impl PageRef {
 
 /// The chunks of a page's files.
 pub(crate) fn chunks_of(entries: &[PageEntry]) -> HashSet<ObjectId> {
-    let files = entries.iter().filter_map(Entry::content);
+    let files = entries.iter().filter_map(ManifestEntry::content);
     files.flat_map(FileContent::objects).collect()
 }
 

@@ -1,18 +1,21 @@
 //! The leader's interface to blobs, archives and saved files.
 
-use std::sync::Arc;
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use prism_types::{Name, NodeId};
 use tokio::sync::{Mutex, Semaphore};
 
-use crate::collection::CollectorState;
+use crate::marks::MARK_LIMIT;
 use crate::pins::ObjectPins;
 use crate::roots::{decode_archive, encode_archive};
+use crate::schedule::PassSchedule;
 use crate::{
     BlobAnswer, BlobCall, BlobError, BlobRef, FULL_BATCH, FileContent, LiveRoots, OBJECT_BYTES,
-    join, parts, split,
+    RootSummaries, join, parts, split,
 };
 
 /// Batches kept in memory for slow servers after a majority has them.
@@ -30,6 +33,8 @@ pub struct ServerSet {
     /// The copies that a write needs, at least 1. Below a majority only while the cluster works
     /// without one, as it can on etcd.
     pub required: usize,
+    /// Whether the cluster's data format allows [`BlobCall::Shard`].
+    pub can_shard: bool,
 }
 
 impl ServerSet {
@@ -58,30 +63,53 @@ pub trait BlobCluster: Send + Sync {
         call: BlobCall,
     ) -> BoxFuture<'static, Result<BlobAnswer, BlobError>>;
 
-    /// Returns the blobs that the committed state names. Fails unless this server still leads.
-    fn roots(&self) -> BoxFuture<'_, Result<LiveRoots, BlobError>>;
+    /// Describes the roots of each namespace that has any, without reading those of cold agents.
+    fn summaries(&self) -> BoxFuture<'_, Result<RootSummaries, BlobError>>;
+
+    /// Returns the blobs that one revision of the committed state names in these namespaces. Fails
+    /// unless this server still leads.
+    fn roots(&self, namespaces: BTreeSet<Name>) -> BoxFuture<'_, Result<LiveRoots, BlobError>>;
 }
 
 /// The in-memory bookkeeping of one leadership.
 #[derive(Debug)]
 pub struct BlobLedger {
     pub(crate) pins: ObjectPins,
-    pub(crate) collector: Arc<Mutex<CollectorState>>,
+    /// Locked for a whole round of collection.
+    pub(crate) schedule: Mutex<PassSchedule>,
+    /// Locked by a suspension, and while collection reads the roots or removes objects.
+    pub(crate) suspension: Arc<Mutex<()>>,
+    /// The namespaces whose last repair or pass failed.
+    pub(crate) failed: parking_lot::Mutex<BTreeSet<Name>>,
     pub(crate) trailing_writes: Arc<Semaphore>,
+    pub(crate) mark_limit: usize,
+    /// The directory for the temporary files of [`LiveRoots`].
+    pub spool: OnceLock<PathBuf>,
 }
 
-impl Default for BlobLedger {
-    fn default() -> Self {
+impl BlobLedger {
+    /// Creates a ledger whose passes hold at most `mark_limit` live objects in memory.
+    pub fn with_mark_limit(mark_limit: usize) -> Self {
         Self {
             pins: ObjectPins::default(),
-            collector: Arc::default(),
+            schedule: Mutex::default(),
+            suspension: Arc::default(),
+            failed: parking_lot::Mutex::default(),
             trailing_writes: Arc::new(Semaphore::new(TRAILING_WRITES)),
+            mark_limit,
+            spool: OnceLock::new(),
         }
     }
 }
 
-/// Blobs on the cluster's servers. Data that is stored or made durable survives three collection
-/// passes, within which a commit must name it.
+impl Default for BlobLedger {
+    fn default() -> Self {
+        Self::with_mark_limit(MARK_LIMIT)
+    }
+}
+
+/// Blobs on the cluster's servers. Data that is stored or made durable stays pinned until the third
+/// call of [`Self::expire_pins`]. A commit must name it before the second pass after that.
 #[derive(Clone)]
 pub struct ReplicatedBlobs {
     pub(crate) cluster: Arc<dyn BlobCluster>,

@@ -1,17 +1,23 @@
 //! Reachability analysis for the blob store: finds the objects that the cluster state references,
 //! directly or through other objects.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::HashSet;
 
 use bytes::Bytes;
 use prism_types::Name;
 
+use crate::marks::LiveMarks;
 use crate::pages::chunks_of;
 use crate::{
-    BlobError, BlobRef, FULL_BATCH, OBJECT_BYTES, ObjectId, PageRef, ReplicatedBlobs, parts,
+    BlobError, BlobRef, FULL_BATCH, LiveRoots, OBJECT_BYTES, ObjectId, PageRef, ReplicatedBlobs,
+    parts,
 };
 
 const ARCHIVE_FORMAT: u8 = 1;
+/// The roots that are read from their file at once.
+const ROOT_BATCH: usize = 4096;
+/// The most pages that a traversal remembers. A forgotten page is read again.
+const KNOWN_PAGES: usize = 50_000;
 
 /// A blob that the cluster state references directly. Traversal starts from these.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -23,9 +29,6 @@ pub enum Root {
     /// An agent's archived journal, which references payloads.
     Archive(BlobRef),
 }
-
-/// The roots of each namespace that has any.
-pub type LiveRoots = BTreeMap<Name, Vec<Root>>;
 
 impl Root {
     fn blob(self) -> BlobRef {
@@ -66,16 +69,15 @@ impl PendingBlob {
     }
 }
 
-#[derive(Default)]
-struct Traversal {
-    objects: HashSet<ObjectId>,
+struct RootTraversal<'a> {
+    objects: &'a mut LiveMarks,
     pages: HashSet<PageRef>,
     pending: Vec<PendingBlob>,
 }
 
-impl Traversal {
+impl RootTraversal<'_> {
     fn add(&mut self, root: Root) {
-        self.objects.insert(root.blob().into());
+        self.objects.extend([root.blob().into()]);
         if !matches!(root, Root::Payload(blob) if blob.size <= OBJECT_BYTES as u64) {
             self.pending.push(PendingBlob::Root(root));
         }
@@ -83,40 +85,55 @@ impl Traversal {
 
     /// A page that several versions share is read once.
     fn add_page(&mut self, page: PageRef) {
+        if self.pages.len() == KNOWN_PAGES {
+            self.pages.clear();
+        }
         if self.pages.insert(page) {
-            self.objects.insert(page.blob.into());
+            self.objects.extend([page.blob.into()]);
             self.pending.push(PendingBlob::Page(page));
         }
     }
 }
 
 impl ReplicatedBlobs {
-    /// Returns the objects reachable from `roots`, and an error if the set may be incomplete. Any
-    /// other error takes precedence over `Lost`, because the objects that a lost object references
-    /// are unusable anyway.
-    pub async fn reachable(
+    /// Marks the objects that are reachable from a namespace's roots. After an error the marks may
+    /// be incomplete. Any other error takes precedence over `Lost`, because the objects that a lost
+    /// object references are unusable anyway.
+    pub(crate) async fn mark(
         &self,
         namespace: &Name,
-        roots: &[Root],
-    ) -> (HashSet<ObjectId>, Option<BlobError>) {
-        let (mut traversal, mut failure) = (Traversal::default(), None);
-        roots.iter().for_each(|root| traversal.add(*root));
-        while !traversal.pending.is_empty() {
-            let batch_start = traversal.pending.len().saturating_sub(FULL_BATCH);
-            let batch = traversal.pending.split_off(batch_start);
-            let ids = Vec::from_iter(batch.iter().map(|next| ObjectId::from(next.blob())));
-            let heads = self.find(namespace, &ids).await;
-            for (next, head) in batch.into_iter().zip(heads) {
-                let visited = match head {
-                    Ok(head) => self.visit(namespace, next, head.data, &mut traversal).await,
-                    Err(error) => Err(error),
-                };
-                if matches!(failure, None | Some(BlobError::Lost(_))) {
-                    failure = visited.err().or(failure);
+        roots: &LiveRoots,
+        marks: &mut LiveMarks,
+    ) -> Result<(), BlobError> {
+        let mut traversal = RootTraversal {
+            objects: marks,
+            pages: HashSet::new(),
+            pending: Vec::new(),
+        };
+        let (positions, mut failure) = (roots.positions(namespace), None);
+        for start in positions.clone().step_by(ROOT_BATCH) {
+            let end = positions.end.min(start + ROOT_BATCH);
+            for root in roots.read(start..end).await? {
+                traversal.add(root);
+            }
+            // Depth first, so that few blobs are pending.
+            while !traversal.pending.is_empty() {
+                let batch_start = traversal.pending.len().saturating_sub(FULL_BATCH);
+                let batch = traversal.pending.split_off(batch_start);
+                let ids = Vec::from_iter(batch.iter().map(|next| ObjectId::from(next.blob())));
+                let heads = self.find(namespace, &ids).await;
+                for (next, head) in batch.into_iter().zip(heads) {
+                    let visited = match head {
+                        Ok(head) => self.visit(namespace, next, head.data, &mut traversal).await,
+                        Err(error) => Err(error),
+                    };
+                    if matches!(failure, None | Some(BlobError::Lost(_))) {
+                        failure = visited.err().or(failure);
+                    }
                 }
             }
         }
-        (traversal.objects, failure)
+        failure.map_or(Ok(()), Err)
     }
 
     async fn visit(
@@ -124,7 +141,7 @@ impl ReplicatedBlobs {
         namespace: &Name,
         next: PendingBlob,
         head: Bytes,
-        traversal: &mut Traversal,
+        traversal: &mut RootTraversal<'_>,
     ) -> Result<(), BlobError> {
         traversal.objects.extend(parts(next.blob(), &head));
         match next {

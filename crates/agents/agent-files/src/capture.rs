@@ -9,8 +9,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use prism_agent_blobs::{
-    BlobRef, Entry, EntryKind, FULL_BATCH, FileContent, MAX_DIRECTORY_BYTES, OBJECT_BYTES, Object,
-    ObjectId, SAVED_MODE_BITS, batches,
+    BlobRef, EntryKind, FULL_BATCH, FileContent, MAX_DIRECTORY_BYTES, ManifestEntry, OBJECT_BYTES,
+    Object, ObjectId, SAVED_MODE_BITS, batches,
 };
 use serde::{Deserialize, Serialize};
 
@@ -184,7 +184,7 @@ pub(crate) fn copy_changes(
                 (EntryKind::File(content), is_settled)
             }
         };
-        let entry = Entry {
+        let entry = ManifestEntry {
             path: path.clone(),
             mode: stamp.mode & SAVED_MODE_BITS,
             modified: stamp.modified,

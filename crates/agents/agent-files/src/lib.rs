@@ -14,6 +14,7 @@ mod paging;
 mod restore;
 mod scan;
 mod selection;
+mod shards;
 mod store;
 mod unsaved;
 mod update;
@@ -28,5 +29,6 @@ pub use helper::maybe_directory_helper;
 pub use prism_agent_blobs::{
     BlobAnswer, BlobCall, BlobError, BlobRef, BlobRequest, Object, ObjectId,
 };
+pub use shards::ObjectPage;
 pub use store::ObjectStore;
 pub use workdir::RootLayout;

@@ -1,22 +1,18 @@
-//! A server's objects, as `NAMESPACE/SHA256`.
+//! A server's objects. Each is written as `NAMESPACE/SHA256`, and may later move into a shard.
 
-use std::collections::BinaryHeap;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read};
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use prism_agent_blobs::{
     BATCH_BYTES, BlobAnswer, BlobCall, BlobError, BlobRequest, ListedObject, OBJECT_BYTES, Object,
     ObjectId,
 };
-use prism_fs::{TempPath, if_found};
+use prism_fs::if_found;
 use prism_objects::{ObjectDir, UseTime};
 use prism_types::Name;
 
-const PAGE_OBJECTS: usize = 128 << 10;
-/// A temporary file of this age was left by a crash.
-const ABANDONED_AFTER: Duration = Duration::from_secs(3600);
+use crate::shards::{ObjectPage, locate, names_of};
 
 /// The objects of all namespaces in a directory, which is created on first use.
 #[derive(Clone, Debug)]
@@ -25,13 +21,31 @@ pub struct ObjectStore(pub PathBuf);
 impl ObjectStore {
     /// Serves a call from the leader. A disk error is `Unavailable`, never a missing object.
     pub fn serve(&self, call: BlobCall) -> Result<BlobAnswer, BlobError> {
-        let namespace = |name: Name| NamespaceStore(self.0.join(name.as_str()));
+        let namespace = |name: Name| self.namespace(&name);
+        let page = |page: io::Result<ObjectPage>| {
+            let page = page.map_err(disk_error)?;
+            Ok(BlobAnswer::Page(page.objects, page.has_more))
+        };
         match call {
             BlobCall::Request(name, request) => namespace(name).serve(request),
             BlobCall::Namespaces => self.namespaces().map_err(disk_error),
-            BlobCall::List(name, after) => namespace(name).list(after).map_err(disk_error),
+            BlobCall::List(name, after) => page(namespace(name).list(after)),
             BlobCall::Remove(name, objects) => namespace(name).remove(&objects).map_err(disk_error),
+            BlobCall::Shard(name) => {
+                let progress = namespace(name).shard().map_err(disk_error)?;
+                Ok(BlobAnswer::Sharded(progress))
+            }
+            BlobCall::ListShards(name, after) => page(self.list_shards(&name, after)),
         }
+    }
+
+    /// Serves [`BlobCall::ListShards`].
+    pub fn list_shards(&self, name: &Name, after: Option<ObjectId>) -> io::Result<ObjectPage> {
+        self.namespace(name).list_shards(after)
+    }
+
+    fn namespace(&self, name: &Name) -> NamespaceStore {
+        NamespaceStore(self.0.join(name.as_str()))
     }
 
     fn namespaces(&self) -> io::Result<BlobAnswer> {
@@ -60,7 +74,7 @@ impl NamespaceStore {
         }
     }
 
-    fn objects(&self) -> ObjectDir {
+    pub(crate) fn objects(&self) -> ObjectDir {
         ObjectDir::new(self.0.clone(), UseTime::Modified)
     }
 
@@ -79,10 +93,12 @@ impl NamespaceStore {
     fn put(&self, objects: &[Object]) -> io::Result<BlobAnswer> {
         let (dir, mut new) = (self.open()?, Vec::new());
         for object in objects {
-            let name = object.id.to_string();
-            let is_stored = read(&dir.path(&name)).is_ok_and(|data| data == object.data);
-            if !is_stored || dir.touch(&name).is_err() {
-                new.push((name, &object.data[..]));
+            let is_stored = locate(object.id, |name| {
+                let is_intact = read(&dir.path(name))? == object.data;
+                dir.touch(name).map(|()| is_intact)
+            });
+            if !is_stored.unwrap_or(false) {
+                new.push((object.id.to_string(), &object.data[..]));
             }
         }
         dir.put(&new).map(|()| BlobAnswer::Done)
@@ -91,7 +107,7 @@ impl NamespaceStore {
     fn touch(&self, ids: &[ObjectId]) -> io::Result<BlobAnswer> {
         let (dir, mut missing) = (self.open()?, Vec::new());
         for id in ids {
-            if if_found(dir.touch(&id.to_string()))?.is_none() {
+            if if_found(locate(*id, |name| dir.touch(name)))?.is_none() {
                 missing.push(*id);
             }
         }
@@ -103,7 +119,8 @@ impl NamespaceStore {
     fn get(&self, ids: &[ObjectId]) -> Result<BlobAnswer, BlobError> {
         let (mut objects, mut bytes) = (Vec::new(), 0);
         for id in ids {
-            if let Some(object) = if_found(self.read_verified(*id)).map_err(disk_error)? {
+            let found = locate(*id, |name| self.read_verified(*id, name));
+            if let Some(object) = if_found(found).map_err(disk_error)? {
                 bytes += object.data.len();
                 objects.push(object);
             }
@@ -117,46 +134,24 @@ impl NamespaceStore {
     }
 
     /// Removes a damaged copy, so that repair replaces it.
-    fn read_verified(&self, id: ObjectId) -> io::Result<Object> {
-        let (dir, name) = (self.objects(), id.to_string());
-        let (path, stamp) = (dir.path(&name), dir.stamp(&name)?);
+    fn read_verified(&self, id: ObjectId, name: &str) -> io::Result<Object> {
+        let dir = self.objects();
+        let (path, stamp) = (dir.path(name), dir.stamp(name)?);
         let object = Object::new(read(&path)?.into());
         if object.id == id {
             return Ok(object);
         }
         tracing::warn!(?path, "removing a damaged copy of agent data");
-        self.remove(&[ListedObject { id, stamp }])?;
+        dir.remove_if_unchanged(name, stamp)?;
         Err(ErrorKind::NotFound.into())
-    }
-
-    fn list(&self, after: Option<ObjectId>) -> io::Result<BlobAnswer> {
-        let dir = self.objects();
-        let (mut first, mut has_more) = (BinaryHeap::new(), false);
-        for entry in if_found(fs::read_dir(&self.0))?.into_iter().flatten() {
-            let entry = entry?;
-            let name = entry.file_name().into_string().unwrap_or_default();
-            first.extend(ObjectId::parse(&name).filter(|id| Some(*id) > after));
-            if first.len() > PAGE_OBJECTS {
-                first.pop();
-                has_more = true;
-            }
-            if name.starts_with(TempPath::PREFIX) {
-                dir.remove_if_idle(&name, ABANDONED_AFTER)?;
-            }
-        }
-        let mut page = Vec::new();
-        for id in first.into_sorted_vec() {
-            if let Some(stamp) = if_found(dir.stamp(&id.to_string()))? {
-                page.push(ListedObject { id, stamp });
-            }
-        }
-        Ok(BlobAnswer::Page(page, has_more))
     }
 
     fn remove(&self, objects: &[ListedObject]) -> io::Result<BlobAnswer> {
         let dir = self.objects();
         for object in objects {
-            dir.remove_if_unchanged(&object.id.to_string(), object.stamp)?;
+            for name in names_of(object.id) {
+                dir.remove_if_unchanged(&name, object.stamp)?;
+            }
         }
         Ok(BlobAnswer::Done)
     }

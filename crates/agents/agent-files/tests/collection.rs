@@ -1,12 +1,15 @@
 //! Garbage collection and its races with saves.
 
-use prism_agent_blobs::{BlobAnswer, BlobCall, BlobRequest, Object, ReplicatedBlobs, Root};
+use prism_agent_blobs::{
+    BlobAnswer, BlobCall, BlobRequest, FileContent, Object, ObjectId, ReplicatedBlobs, Root,
+};
 
 use crate::cluster::{TestCluster, team};
 use crate::fixture::{SavedDirectory, noise};
 
-async fn collect(blobs: &ReplicatedBlobs, passes: usize) {
+pub async fn collect(blobs: &ReplicatedBlobs, passes: usize) {
     for _ in 0..passes {
+        blobs.expire_pins();
         blobs.collect().await.unwrap();
     }
 }
@@ -63,6 +66,38 @@ async fn nothing_is_removed_while_the_live_set_is_uncertain() {
         }
     }
     assert_eq!(cluster.copies("a"), 1);
+}
+
+#[tokio::test]
+async fn a_pin_that_expires_between_two_passes_still_delays_the_removal() {
+    let (cluster, blobs) = TestCluster::start(&[0, 1, 2]);
+    cluster.client(0).put(b"a").unwrap();
+    collect(&blobs, 1).await;
+    // A download pins the chunks of its file, and changes no stamp.
+    let file = FileContent {
+        size: 1,
+        chunks: vec![Some(ObjectId::of(b"a"))],
+    };
+    blobs.read_file(&team(), &file, 0).await.unwrap();
+    (0..3).for_each(|_| blobs.expire_pins());
+    collect(&blobs, 1).await;
+    assert_eq!(cluster.copies("a"), 1);
+    collect(&blobs, 1).await;
+    assert_eq!(cluster.copies("a"), 0);
+}
+
+#[tokio::test]
+async fn a_suspension_protects_uploads_whose_pins_have_expired() {
+    let (cluster, blobs) = TestCluster::start(&[0, 1, 2]);
+    let suspension = blobs.suspend_collection().await;
+    let blob = blobs.put(&team(), "a".into()).await.unwrap();
+    (0..3).for_each(|_| blobs.expire_pins());
+    let mut passes = Box::pin(collect(&blobs, 3));
+    assert!(futures::FutureExt::now_or_never(&mut passes).is_none());
+    cluster.commit(&[Root::Payload(blob)]);
+    drop(suspension);
+    passes.await;
+    assert_eq!(cluster.copies("a"), 3);
 }
 
 #[test]

@@ -9,6 +9,8 @@ mod fixture;
 mod pages;
 mod replication;
 mod round_trip;
+mod scale;
 mod selection;
+mod shards;
 mod watching;
 mod watching_at_random;

@@ -2,7 +2,7 @@
 
 use std::fs::{self, File};
 
-use prism_agent_blobs::{Entry, EntryKind, FileContent, Manifest, ObjectId};
+use prism_agent_blobs::{EntryKind, FileContent, Manifest, ManifestEntry, ObjectId};
 use prism_agent_files::{AgentDirectory, CheckpointError};
 
 use crate::fixture::{Python, SavedDirectory, options};
@@ -79,7 +79,7 @@ fn a_damaged_chunk_is_reported_with_its_file() {
 
 #[test]
 fn malformed_manifests_are_refused() {
-    let entry = |path: &str, kind| Entry {
+    let entry = |path: &str, kind| ManifestEntry {
         path: path.into(),
         mode: 0o700,
         modified: (0, 0),
@@ -107,7 +107,7 @@ fn malformed_manifests_are_refused() {
         vec![link(), entry("b", EntryKind::HardLink(0))],
         vec![file(1)],
         vec![file(u64::MAX)],
-        vec![Entry {
+        vec![ManifestEntry {
             mode: 0o4755,
             ..file(0)
         }],

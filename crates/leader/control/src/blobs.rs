@@ -1,46 +1,31 @@
 //! Connects agents' blob storage to the leader's sessions and state, and schedules its maintenance.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
 use prism_agent_blobs::{
-    BlobAnswer, BlobCall, BlobCluster, BlobError, BlobRequest, LiveRoots, ReplicatedBlobs, Root,
-    ServerSet,
+    BlobAnswer, BlobCall, BlobCluster, BlobError, BlobRequest, LiveRoots, ReplicatedBlobs,
+    RootSummaries, ServerSet,
 };
-use prism_agents::BlobKind;
 use prism_background::CallFailure;
 use prism_protocol::rpc;
 use prism_state::{DataFormat, State};
-use prism_types::{ConditionKind, InstanceId, NodeId, NodeState};
+use prism_types::{ConditionKind, InstanceId, Name, NodeId, NodeState};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::Control;
+use crate::blob_roots::live_roots;
 use crate::replication::{ServerQuorum, server_name};
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(60);
-/// The shortest pause between collection passes. An upload must be committed within three.
+/// The shortest pause between rounds of collection. An upload must be committed within three.
 const MIN_PAUSE: Duration = Duration::from_secs(30);
 const MAX_PAUSE: Duration = Duration::from_secs(300);
-/// The pause as a multiple of the last pass's duration.
+/// The pause as a multiple of the last round's duration.
 const PAUSE_FACTOR: u32 = 10;
 const SERVER_CHECK_INTERVAL: Duration = Duration::from_secs(2);
-
-/// The roots of all agent data that the state refers to.
-pub fn live_roots(state: &State) -> LiveRoots {
-    let mut roots = LiveRoots::new();
-    state.agents().visit_blobs(|namespace, kind, blob| {
-        roots
-            .entry(namespace.clone())
-            .or_default()
-            .push(match kind {
-                BlobKind::Payload => Root::Payload(blob),
-                BlobKind::Directory => Root::Directory(blob),
-                BlobKind::Archive => Root::Archive(blob),
-            });
-    });
-    roots
-}
 
 async fn call_store(
     control: &Control,
@@ -81,9 +66,14 @@ impl BlobCluster for LeaderCluster {
                 let named = s
                     .servers()
                     .map(|server| (server.id, server_name(s, server.id)));
-                (Vec::from_iter(named), ServerQuorum::of(s).required())
+                let can_shard = s.data_format() >= DataFormat::Turns;
+                (
+                    Vec::from_iter(named),
+                    ServerQuorum::of(s).required(),
+                    can_shard,
+                )
             };
-            let (members, required) = self.0.read(members).await;
+            let (members, required, can_shard) = self.0.read(members).await;
             let (total, sessions) = (members.len().max(1), self.0.sessions());
             let (mut connected, mut offline) = (Vec::new(), Vec::new());
             // A standalone server has no member record.
@@ -107,6 +97,7 @@ impl BlobCluster for LeaderCluster {
                 offline,
                 total,
                 required,
+                can_shard,
             }
         })
     }
@@ -130,9 +121,14 @@ impl BlobCluster for LeaderCluster {
         })
     }
 
-    fn roots(&self) -> BoxFuture<'_, Result<LiveRoots, BlobError>> {
+    fn summaries(&self) -> BoxFuture<'_, Result<RootSummaries, BlobError>> {
+        Box::pin(async move { self.0.read(live_roots).await.summaries() })
+    }
+
+    fn roots(&self, namespaces: BTreeSet<Name>) -> BoxFuture<'_, Result<LiveRoots, BlobError>> {
         Box::pin(async move {
-            let roots = self.0.read(live_roots).await;
+            let snapshot = self.0.read(live_roots).await;
+            let roots = self.0.load_roots_of(snapshot, namespaces).await?;
             match self.0.confirm().await {
                 Ok(()) => Ok(roots),
                 Err(error) => Err(BlobError::Unavailable(error.message)),
@@ -163,7 +159,7 @@ impl Control {
         &self,
         node: NodeId,
         run: InstanceId,
-    ) -> Result<prism_types::Name, BlobError> {
+    ) -> Result<Name, BlobError> {
         let namespace = |s: &State| {
             let run = s.instance(run)?;
             (run.node == Some(node) && run.spec.agent.is_some()).then(|| run.spec.namespace.clone())
@@ -188,9 +184,20 @@ impl Control {
     }
 }
 
-/// Collects garbage regularly, and repairs as soon as the servers change. Runs for as long as the
-/// leader does.
+/// Maintains agents' blobs for as long as the leader runs.
 pub(crate) async fn maintain(control: Control) {
+    // Apart from the passes, so that pins do not pile up during a long one.
+    let expire_pins = async {
+        loop {
+            sleep(MIN_PAUSE).await;
+            control.blobs().expire_pins();
+        }
+    };
+    tokio::join!(expire_pins, collect_and_repair(&control));
+}
+
+/// Collects garbage regularly, and repairs as soon as the servers change.
+async fn collect_and_repair(control: &Control) {
     let (blobs, cluster) = (control.blobs(), LeaderCluster(control.clone()));
     let (mut known, mut next_pass) = (ServerSet::default(), Instant::now() + MIN_PAUSE);
     let mut runner = control

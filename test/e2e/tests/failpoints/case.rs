@@ -13,7 +13,7 @@ use prism_e2e::{
 use prism_failpoints::{Point, Process};
 
 use super::plan::{Action, Scenario, plan};
-use super::{grown, image, work};
+use super::{grown, image, shards, work};
 
 /// Text that every report of an injected disk error contains.
 const EIO_MESSAGE: &str = "Input/output error";
@@ -122,6 +122,11 @@ impl Case {
                 fixture.oracle = Some(grown::copy_into(&fixture.server.place));
                 return Ok(());
             }
+            Scenario::FlatBlobs => {
+                fixture.server.restart();
+                fixture.server.stop();
+                return shards::plant(&fixture.server.place.data());
+            }
             Scenario::Restart | Scenario::TornWrite => {}
             _ => return Ok(()),
         }
@@ -171,6 +176,9 @@ impl Case {
             let output = fixture.server.stop();
             ensure!(output.code == Some(0), "{}", output.stderr);
             return Ok("ended as told");
+        }
+        if self.scenario() == Scenario::FlatBlobs {
+            shards::await_pass(|| self.fired(fixture))?;
         }
         until(&format!("{} to happen", fixture.fault), || {
             self.fired(fixture).then_some(())
@@ -263,6 +271,9 @@ impl Case {
         fixture.leftovers.record(&fixture.server.place);
         if let Err(failure) = fixture.server.try_start(&[], &[]) {
             bail!("it does not start again: {}", failure.stderr);
+        }
+        if self.scenario() == Scenario::FlatBlobs {
+            shards::await_moved(&fixture.server.place.data())?;
         }
         let api = fixture.server.api().clone();
         let oracle = match &mut fixture.oracle {

@@ -7,7 +7,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{PermissionsExt, lchown};
 use std::path::Path;
 
-use prism_agent_blobs::{Entry, EntryKind, Manifest, WORKDIR_CHANGES, WORKDIR_ORIGINALS};
+use prism_agent_blobs::{EntryKind, Manifest, ManifestEntry, WORKDIR_CHANGES, WORKDIR_ORIGINALS};
 use prism_safe_files::walk::join;
 use prism_sys::beneath::remove_tree;
 use rustix::fs::{AtFlags, FileType, Mode, mknodat, renameat, unlinkat};
@@ -63,7 +63,7 @@ fn apply(
     tree: &DirectoryTree,
     root: &RootLayout,
     manifest: &Manifest,
-    entry: &Entry,
+    entry: &ManifestEntry,
 ) -> Result<Option<String>> {
     let saved = &entry.path[..];
     let Some(path) = below(WORKDIR_CHANGES, saved).map(|path| root.in_root(path)) else {

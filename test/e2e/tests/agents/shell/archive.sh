@@ -3,8 +3,9 @@ program() {
         if begin "step-$number"; then effect "$number"; finish "step-$number" "\"result of $PRISM_AGENT\""; fi
         reply_has '"state":"COMPLETED"'
     done
+    outgrow
     case $PRISM_AGENT in
-        message) step wait '"receive": {}' ;;
+        message) step wait '"receive": {"subject": "go"}' ;;
         approval) step wait '"approval": {"prompt": "Continue?"}' ;;
         timer) step wait '"sleep": {"for": "55s"}' ;;
     esac
@@ -18,6 +19,6 @@ for name in "${agents[@]}"; do soon grep -r "result of $name" s1/data/worker/age
 step_has message step-12 result 'result of message'
 crash s1; serve s1
 
-agent send message hello; agent approve approval
+agent send message hello --subject go; agent approve approval
 for name in "${agents[@]}"; do completes "$name"; has "$name" result.result "result of $name"; done
 same "$(wc -l < outside/effects)" 36

@@ -32,6 +32,12 @@ retry='"on_crash": "retry"'
 effect() { echo "$1" >> /outside/effects; }
 # A step whose name appears in the effects each time that it runs, and in the directory.
 once() { if begin "$@"; then effect "$1"; echo "$1" >> /agent/steps; finish "$1"; fi; }
+# Makes the agent too large to cool, so that its journal is archived. The unread mail has the subject `padding`.
+outgrow() {
+    mail="{\"to\": \"$PRISM_AGENT\", \"subject\": \"padding\", \"body\": [$(seq -s , 270)]}"
+    mail=$(for _ in $(seq 32); do echo "$mail"; done | paste -sd ,)
+    for name in pad-1 pad-2; do if begin $name; then finish $name null "\"send\": [$mail]"; fi; done
+}
 # Waits until the test releases this point.
 hold() {
     touch "/outside/$1.held"

@@ -3,7 +3,7 @@ program() {
     stream() { call stream "{\"step\": \"write\", \"attempt\": 1, \"offset\": $1, \"text\": \"$2\"}"; }
     begin write "$retry"
     stream 0 'né,'; hold write; stream 4 ' the end'; finish write '"result of write"'
-    step hear '"receive": {}'
+    outgrow; step hear '"receive": {"subject": "go"}'
 }
 start_server; servers s1 s2 s3
 for node in s1 s2 s3; do healthy s1 $node; prismctl node cordon $node; done

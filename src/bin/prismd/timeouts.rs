@@ -1,4 +1,4 @@
-//! Settings for how quickly the cluster detects a lost node or leader.
+//! Settings for how quickly the cluster detects a lost node or leader, and moves idle records to disk.
 
 use std::ops::RangeInclusive;
 
@@ -7,11 +7,12 @@ use prism_types::{LEASE, Millis};
 
 use crate::help;
 
-pub(crate) const FILE_KEYS: [&str; 2] = ["node_lease", "election_timeout"];
+pub(crate) const FILE_KEYS: [&str; 3] = ["node_lease", "election_timeout", "cool_after"];
 
 /// The minimum leaves room for the heartbeats of a node that has the default setting.
 const NODE_LEASE: RangeInclusive<Millis> = Millis(6_000)..=Millis(600_000);
 const ELECTION_TIMEOUT: RangeInclusive<Millis> = Millis(100)..=Millis(5_000);
+const COOL_AFTER: RangeInclusive<Millis> = Millis(0)..=Millis::DAY;
 
 // Both the flags and the keys of the configuration file.
 #[derive(Debug, Default, clap::Args, serde::Deserialize)]
@@ -30,14 +31,21 @@ pub(crate) struct TimeoutArgs {
     )]
     #[arg(help_heading = help::CLUSTER)]
     election_timeout: Option<String>,
+    /// Move a finished job or a sleeping agent from memory to disk after this time, 0s to 1d; use one value on all servers [default: 5m]
+    #[arg(long, global = true, env = "PRISM_COOL_AFTER", value_name = "TIME")]
+    #[arg(help_heading = help::CLUSTER)]
+    cool_after: Option<String>,
 }
 
 pub(crate) fn read(flags: TimeoutArgs, file: TimeoutArgs) -> Result<ClusterTimeouts, String> {
     let lease = flags.node_lease.or(file.node_lease);
     let election = flags.election_timeout.or(file.election_timeout);
+    let cool_after = flags.cool_after.or(file.cool_after);
     Ok(ClusterTimeouts {
         node_lease: parse("--node-lease", lease, NODE_LEASE)?.unwrap_or(LEASE),
         election: parse("--election-timeout", election, ELECTION_TIMEOUT)?,
+        cool_after: parse("--cool-after", cool_after, COOL_AFTER)?
+            .unwrap_or(ClusterTimeouts::default().cool_after),
     })
 }
 
@@ -64,7 +72,7 @@ mod tests {
     fn lease(text: &str) -> TimeoutArgs {
         TimeoutArgs {
             node_lease: Some(text.to_owned()),
-            election_timeout: None,
+            ..TimeoutArgs::default()
         }
     }
 

@@ -13,6 +13,8 @@ use crate::program::{Output, Running};
 use crate::wait::{TIMEOUT, until_within};
 use crate::{procs, tools};
 
+const COOL_AFTER: &str = "PRISM_COOL_AFTER";
+
 /// An isolated set of directories for a test's programs. Dropping it kills every process started in
 /// it and removes the directories. Logs are printed first if the test failed.
 #[derive(Debug)]
@@ -87,6 +89,8 @@ impl TestEnv {
             .env("XDG_CACHE_HOME", subdir("cache"))
             .env("XDG_RUNTIME_DIR", subdir("run"))
             .env("NO_COLOR", "1")
+            // Lets the whole suite run on cold records.
+            .envs(std::env::var_os(COOL_AFTER).map(|time| (COOL_AFTER, time)))
             .stdin(Stdio::null())
             .current_dir(self.work());
         command

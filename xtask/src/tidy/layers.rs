@@ -15,6 +15,7 @@ const LAYERS: &[&str] = &["core", "interface", "engine", "driver", "service", "c
 const PURE: &[&str] = &[
     "base64",
     "croner",
+    "elsa",
     "granit-parser",
     "hex",
     "jiff",

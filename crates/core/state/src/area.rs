@@ -12,6 +12,7 @@ use crate::apps::area::Apps;
 use crate::backups::area::Backups;
 use crate::builds::area::Builds;
 use crate::cluster::area::Cluster;
+use crate::cold::area::ColdRecords;
 use crate::decide::clock::ClockStep;
 use crate::decide::draft::ChangeBuilder;
 use crate::decide::restore::{RestoreBuilder, RestoreConflicts};
@@ -52,6 +53,7 @@ pub(crate) const AREAS: &[(&dyn Area, &[Prefix])] = &[
     (&Models, Models::PREFIXES),
     (&Access, Access::PREFIXES),
     (&Cluster, Cluster::PREFIXES),
+    (&ColdRecords, ColdRecords::PREFIXES),
 ];
 
 /// Jobs and instances refer to nodes, and instances also to revisions and agents.

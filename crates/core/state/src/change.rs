@@ -57,6 +57,8 @@ area_enum! {
         Access(AccessChange),
         /// Nodes, cluster membership and cluster-wide records.
         Cluster(ClusterChange),
+        /// Moves of records out of memory, and back.
+        Cold(crate::ColdChange),
     }
 }
 

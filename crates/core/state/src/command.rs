@@ -50,5 +50,7 @@ area_enum! {
         Access(AccessCommand),
         /// Nodes, members and the whole cluster.
         Cluster(ClusterCommand),
+        /// Moving records out of memory.
+        Cold(crate::ColdCommand),
     }
 }

@@ -14,6 +14,7 @@ mod builds;
 mod change;
 mod cluster;
 mod codec;
+mod cold;
 mod command;
 mod decide;
 mod federation;
@@ -26,6 +27,7 @@ mod invariant;
 mod jobs;
 mod ledger;
 mod legacy_records;
+mod listing;
 mod load;
 mod models;
 mod pools;
@@ -109,10 +111,13 @@ pub use cluster::record::{
 pub use cluster::retention::{Limits, RemovedKind, RemovedRecord, Retention, RetentionRecord};
 pub use cluster::rotation::{ROTATION_MAX, RootRecord, RotationRecord};
 pub use codec::{CorruptRecord, DataFormat, KeyValue, encode_batch};
+pub use cold::change::{ColdChange, ColdRecord};
+pub use cold::command::{ColdCommand, CoolingPolicy};
+pub use cold::work::ColdWork;
 pub use command::Command;
 pub use decide::{
-    BackupSource, IDEMPOTENCY_KEY_TTL, KEY_LEN_MAX, KEYS_MAX, RestoredRecords, decide,
-    is_restorable, propose, restore, stored_reply,
+    BackupSource, ColdCommitter, IDEMPOTENCY_KEY_TTL, KEY_LEN_MAX, KEYS_MAX, RestoredRecords,
+    decide, is_restorable, propose, restore, stored_reply,
 };
 pub use federation::change::FederationChange;
 pub use federation::*;
@@ -136,11 +141,14 @@ pub use jobs::block::{BLOCK, Block};
 pub use jobs::cell::Cell;
 pub use jobs::change::{JobChange, StoredJob};
 pub use jobs::codec::{decode_blob, decode_results, decode_results_of};
+pub use jobs::cold::ColdJob;
+pub use jobs::cold::key::cold_job_key;
 pub use jobs::command::JobCommand;
 pub use jobs::dependencies::{ResolvedAfter, SelectedJob};
 pub use jobs::failed_attempt::FailedAttempt;
 pub use jobs::job::Job;
 pub use jobs::key::{blob_key, job_results_prefix, results_prefix};
+pub use jobs::list::{JobFilter, JobPosition, JobSort, JobSummary};
 pub use jobs::plan::{Placement, Plan, Preemption};
 pub use jobs::queue::QueueKey;
 pub use jobs::ranges::Ranges;
@@ -156,6 +164,7 @@ pub use ledger::command::LedgerCommand;
 pub use ledger::record::{
     RemovedInstance, RunMark, UsageAccount, UsageAmount, UsageDate, UsageKey, WorkKind,
 };
+pub use listing::OwnedAgents;
 pub use models::admission::{CallAdmission, CallVerdict};
 pub use models::change::ModelChange;
 pub use models::command::ModelCommand;
@@ -168,7 +177,8 @@ pub use pools::{
     PoolDeferral, PoolPause, PoolRecord, may_outlive_node, pool_instance_mismatch, pool_mismatch,
     with_unlimited_disk,
 };
-pub use prefix::{BACKUP_PREFIXES, RESTORED_FIRST, record_prefixes};
+pub use prefix::{BACKUP_PREFIXES, RESTORED_FIRST, cold_record_prefixes, record_prefixes};
+pub use prism_cold::{COLD_PREFIX, ColdFault, ColdPair, ColdSource, ScanOrder};
 pub use proposal::{IdempotencyKey, Proposal};
 pub use schedules::change::ScheduleRecordChange;
 pub use schedules::command::ScheduleCommand;

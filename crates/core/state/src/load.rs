@@ -1,5 +1,5 @@
 //! Loads the state from the store after an election, and encodes it canonically. Values under `results/`, `events/` and
-//! `blobs/` stay in the store.
+//! `blobs/` stay in the store, and so do the cold records, which [`State::attach_cold`] makes readable.
 
 use std::collections::BTreeMap;
 use std::str::FromStr;

@@ -11,6 +11,7 @@ use crate::{State, Subject};
 const LOADED: u8 = 1;
 const BACKED_UP: u8 = 2;
 const STAGED: u8 = 4;
+const ON_DEMAND: u8 = 8;
 
 /// The key prefixes of everything in a backup, sorted.
 pub const BACKUP_PREFIXES: &[&str] = &select::<{ count(BACKED_UP) }>(BACKED_UP);
@@ -60,8 +61,15 @@ impl Prefix {
         self
     }
 
+    /// Leaves the values in the store, where the state reads them when it needs them.
+    pub const fn read_on_demand(mut self) -> Self {
+        self.flags = (self.flags & !LOADED) | ON_DEMAND;
+        self
+    }
+
+    /// Whether [`State::load`] keeps such records if it is given them.
     pub fn is_loaded(&self) -> bool {
-        self.flags & LOADED != 0
+        self.flags & (LOADED | ON_DEMAND) != 0
     }
 
     /// The prefix without its slash.
@@ -133,6 +141,14 @@ pub fn record_prefixes(subject: &Subject) -> Vec<String> {
         ],
         Subject::Node(id) => vec![node(id)],
         Subject::Workload(id) => vec![workload(id), format!("revisions/{id}/")],
+        _ => Vec::new(),
+    }
+}
+
+/// Like [`record_prefixes`], for a job that is cold. At any revision, a job has one form or the other.
+pub fn cold_record_prefixes(subject: &Subject) -> Vec<String> {
+    match *subject {
+        Subject::Job(id) => vec![crate::cold_job_key(id), crate::cold::work::record_key(id.0)],
         _ => Vec::new(),
     }
 }

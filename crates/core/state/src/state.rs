@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use prism_cold::{ColdCache, ColdKeys};
 use prism_types::{Id, InstanceId, JobId, Name, NodeId, ScheduleId, TimeMs, TokenId, WorkloadId};
 
 use crate::access::namespace::Namespaces;
@@ -57,6 +58,10 @@ pub struct State {
     pub(crate) models: crate::models::ModelTable,
     pub(crate) pools: crate::pools::PoolTable,
     pub(crate) federation: crate::federation::FederationTable,
+    /// The cold keys, except those of agents, which their table has.
+    pub(crate) cold_keys: ColdKeys,
+    pub(crate) cold_jobs: ColdCache<JobId, Arc<crate::jobs::cold::ColdJob>>,
+    pub(crate) cold_work: ColdCache<Id, Arc<crate::ColdWork>>,
     pub(crate) index: Index,
 }
 

@@ -8,6 +8,7 @@ mod audit;
 mod backups;
 mod builds;
 mod built_images;
+mod cold;
 mod conditions;
 mod data_format;
 mod drain;

@@ -71,6 +71,15 @@ impl CommittedState {
         }
     }
 
+    /// Whether a read of a cold record has failed.
+    pub(crate) async fn has_cold_fault(&self) -> bool {
+        self.state.read().await.cold_fault().is_some()
+    }
+
+    pub(crate) async fn release_cold(&self) {
+        self.state.write().await.release_cold();
+    }
+
     /// Blocks [`ReadMode::BetweenRounds`] readers until the guard is dropped.
     pub(crate) async fn begin_round(&self, store: &dyn Store) -> RwLockWriteGuard<'_, ()> {
         let round = self.round.write().await;

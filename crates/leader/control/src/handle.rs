@@ -229,6 +229,9 @@ impl Control {
             if self.shared.stopped.load(Ordering::SeqCst) {
                 return Err(not_leader(&"its leader loop has stopped"));
             }
+            if self.shared.state.has_cold_fault().await {
+                return Err(not_leader(&"it could not read a stored record"));
+            }
             Ok(())
         })
     }
@@ -243,6 +246,12 @@ impl Control {
     pub async fn read<R>(&self, f: impl FnOnce(&State) -> R) -> R {
         let guard = self.shared.state.read(&*self.shared.store).await;
         f(&guard.state)
+    }
+
+    /// Drops the cold records that reads have decoded. Every round does this, so only a long scan
+    /// needs to, between its pages.
+    pub async fn release_cold(&self) {
+        self.shared.state.release_cold().await;
     }
 
     /// Subscribes to changes of one job, instance, workload or agent. A change of a workload's

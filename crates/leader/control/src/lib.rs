@@ -10,6 +10,7 @@ mod agent_handover;
 mod agent_signals;
 mod agent_spans;
 mod autoscaler;
+mod blob_roots;
 mod blobs;
 mod borrowed;
 mod borrowed_uploads;
@@ -17,6 +18,7 @@ mod built_images;
 mod certificates;
 mod change_feed;
 mod clock;
+mod cold_source;
 mod committed;
 mod conditions;
 mod cpu_meter;
@@ -27,6 +29,7 @@ mod handle;
 mod held_replicas;
 #[doc(hidden)]
 pub mod internals;
+mod job_scan;
 mod leader;
 mod leader_state;
 mod log_handover;
@@ -39,6 +42,7 @@ pub mod restore;
 mod results;
 mod retained_inputs;
 mod retention;
+mod scan;
 mod secrets;
 mod services;
 mod session;
@@ -60,17 +64,19 @@ pub use activity::{
 pub use agent_calls::AgentHandler;
 pub use agent_handover::{Digests, program_trees, program_users};
 pub use agent_signals::AgentSignal;
-pub use blobs::live_roots;
+pub use blob_roots::{RootSnapshot, live_roots};
 pub use built_images::StoredCopies;
 pub use certificates::{
     AcmeHost, CertificateId, CertificateState, CertificateStatus, IssuedCertificate,
     PublishedChallenge, ValidityPeriod,
 };
 pub use clock::Clock;
+pub use cold_source::cold_source;
 pub use committed::ReadMode;
 pub use data_tasks::DataTask;
 pub use error::ControlError;
 pub use handle::{Control, LiveNode, LoopStats};
+pub use job_scan::JobScan;
 pub use leader::{
     Leader, load_admission, load_servers, open, open_credentials, open_read_only,
     open_without_state,
@@ -82,6 +88,7 @@ pub use prism_scheduler::Weights as ScoreWeights;
 pub use results::{results_page, sweep_rows};
 pub use retained_inputs::collect as retained_inputs;
 pub use retention::{JobHold, RetentionSweeper, finished_job_budget};
+pub use scan::ScanBudget;
 pub use secrets::{is_internal_secret, key_ids};
 pub use services::visitors::VisitorHandler;
 pub use snapshots::{LocatedSnapshot, snapshot_namespace, snapshots_of};

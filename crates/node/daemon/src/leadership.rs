@@ -1,5 +1,7 @@
 //! Runs the control plane while this server is the leader, and otherwise publishes the leader's address.
 
+use std::path::PathBuf;
+
 use prism_control::{Control, ControlError, Leader, LeaderState};
 use prism_store::StoreError;
 use tokio::sync::watch;
@@ -29,7 +31,7 @@ pub(crate) async fn lead(
     first: Option<(Control, Leader)>,
     leader_tx: watch::Sender<LeaderState>,
     server_id: prism_types::NodeId,
-    (node_lease, weights): (prism_types::Millis, crate::ScoreWeights),
+    (timeouts, weights, spool): (crate::ClusterTimeouts, crate::ScoreWeights, PathBuf),
     stop: CancellationToken,
 ) -> Result<(), ControlError> {
     let mut elections = store_backend.elections();
@@ -43,8 +45,10 @@ pub(crate) async fn lead(
             },
         };
         let mut leader = leader
-            .with_node_lease(node_lease)
+            .with_node_lease(timeouts.node_lease)
+            .with_cool_after(timeouts.cool_after)
             .with_score_weights(weights)
+            .with_spool(spool.clone())
             .with_server_id(server_id);
         // Requests must not see the data format from before the first round.
         let mut result = leader.initialise().await;

@@ -427,7 +427,8 @@ async fn start_leader(
     );
     let (store, stop) = (store.clone(), stop_leading.clone());
     let removal = store.wait_until_removed(leader_watch.clone(), peer_dialer, stop.clone());
-    let settings = (config.timeouts.node_lease, config.score_weights);
+    let spool = config.data_dir.clone();
+    let settings = (config.timeouts, config.score_weights, spool);
     let leading = prism_spawn::task(async move {
         let _panic_guard = PanicGuard("the leader");
         tokio::select! {

@@ -1,16 +1,18 @@
-//! Failure detection times, and the intervals derived from them.
+//! Failure detection and cooling times, and the intervals derived from them.
 
 use std::time::Duration;
 
 use prism_types::{LEASE, Millis};
 
-/// How quickly the cluster detects a lost node or leader.
+/// How quickly the cluster detects a lost node or leader, and moves idle records out of memory.
 #[derive(Clone, Copy, Debug)]
 pub struct ClusterTimeouts {
     /// A node that is silent for this long is marked offline.
     pub node_lease: Millis,
     /// A leader that is silent for this long is replaced. `None` uses the store's default.
     pub election: Option<Millis>,
+    /// A finished job or a sleeping agent that is idle for this long leaves memory.
+    pub cool_after: Millis,
 }
 
 impl Default for ClusterTimeouts {
@@ -18,6 +20,7 @@ impl Default for ClusterTimeouts {
         Self {
             node_lease: LEASE,
             election: None,
+            cool_after: prism_state::CoolingPolicy::default().after,
         }
     }
 }

@@ -60,6 +60,15 @@ impl FakeData {
         if let DataCall::Blobs(BlobCall::Request(_, request)) = call {
             return Ok(DataAnswer::Blobs(Ok(self.serve_blobs(request))));
         }
+        if let DataCall::Blobs(BlobCall::List(_, after)) = call {
+            let stored = self.objects.lock().unwrap();
+            let ids = stored.keys().filter(|id| Some(**id) > after);
+            let page = ids.map(|id| prism_agent_blobs::ListedObject { id: *id, stamp: 0 });
+            return Ok(DataAnswer::Blobs(Ok(BlobAnswer::Page(
+                page.collect(),
+                false,
+            ))));
+        }
         if !self.is_enabled() {
             return Err(Rejection::new(
                 Reason::Unsupported,

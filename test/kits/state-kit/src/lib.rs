@@ -193,10 +193,10 @@ impl World {
             .collect()
     }
 
-    /// Rebuilds the state from the store, reading only the keys that a new leader reads.
+    /// Rebuilds the state from the store, reading only the keys that a new leader can read.
     pub fn reloaded(&self) -> State {
         let read = |key: &[u8]| {
-            let mut all = State::LOAD_PREFIXES.iter();
+            let mut all = State::LOAD_PREFIXES.iter().chain([&COLD_PREFIX]);
             all.any(|prefix| key.starts_with(prefix.as_bytes()))
         };
         let mut state = State::load(self.store.iter().filter(|(key, _)| read(key))).unwrap();
@@ -208,6 +208,17 @@ impl World {
             stored.for_each(|(key, value)| state.account(key, value));
         }
         state
+    }
+
+    /// Moves every finished job and idle agent out of memory. Needs data format 5.
+    #[track_caller]
+    pub fn cool_all(&mut self) {
+        let (policy, actions) = (CoolingPolicy::IMMEDIATE, std::mem::take(&mut self.actions));
+        self.ok(ColdCommand::Cool(policy));
+        while self.state.next_cooling(policy).is_some() {
+            self.ok(ColdCommand::Cool(policy));
+        }
+        self.actions = actions;
     }
 
     /// Runs one retention pass with unlimited memory.
@@ -231,7 +242,10 @@ impl World {
     /// Checks the invariants, and that the state survives a reload.
     #[track_caller]
     pub fn check(&self) {
-        if let Err(why) = self.state.check_invariants() {
+        let checked = (self.state.check_invariants())
+            .and_then(|()| self.state.check_cold_jobs())
+            .and_then(|()| self.state.check_cold_agents());
+        if let Err(why) = checked {
             panic!("{why}");
         }
         let reloaded = self.reloaded();

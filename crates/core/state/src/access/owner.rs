@@ -41,7 +41,8 @@ impl OwnerRecord {
 impl State {
     /// Returns a resource's creator. It is unknown for resources from older versions and for a server's own token.
     pub fn owner(&self, id: Id) -> Option<&OwnerRecord> {
-        self.owners.get(&id)
+        let cold = || self.cold_work(id)?.owner.as_ref();
+        self.owners.get(&id).or_else(cold)
     }
 
     /// The rights that a token holds. A server's own token and tokens that predate rights have all.

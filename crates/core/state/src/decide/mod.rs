@@ -4,6 +4,7 @@
 pub(crate) mod clock;
 pub(crate) mod draft;
 pub(crate) mod restore;
+mod restore_cold;
 mod subject_names;
 pub(crate) mod tick;
 
@@ -18,6 +19,7 @@ use crate::{
 use draft::ChangeBuilder;
 
 pub use restore::{BackupSource, RestoredRecords, check_empty as is_restorable, restore};
+pub use restore_cold::ColdCommitter;
 
 /// How long an idempotency key is retained.
 pub const IDEMPOTENCY_KEY_TTL: Millis = Millis(24 * 3_600_000);
@@ -53,11 +55,18 @@ fn decide_for(
             agent: None,
         });
     }
-    let reply = command.of_area().decide(&mut draft)?;
-    if let Some(origin) = origin {
-        draft.audit(origin, command);
+    let decided = command.of_area().decide(&mut draft).map(|reply| {
+        if let Some(origin) = origin {
+            draft.audit(origin, command);
+        }
+        let mut decided = draft.finish(reply);
+        state.warm_changed(&mut decided.changes);
+        decided
+    });
+    match state.cold_fault() {
+        Some(fault) => Err(Rejection::new(Reason::Internal, fault.to_string())),
+        None => decided,
     }
-    Ok(draft.finish(reply))
 }
 
 /// Evaluates a command with an optional idempotency key. A repeated request returns the stored

@@ -85,6 +85,7 @@ pub(super) fn remove_obsolete(d: &mut ChangeBuilder<'_>) {
         for owner in state.owners.values() {
             unused.remove(&owner.token);
         }
+        unused.retain(|token| !state.owns_cold_work(*token));
     }
     for id in unused.into_iter().take(BATCH_MAX) {
         d.push(LedgerChange::Account(id, None));

@@ -22,7 +22,7 @@ impl State {
         if let Some(mark) = self.models.marks.get(&meter) {
             return (mark.node == node).then(|| mark.attribution.clone());
         }
-        let past = self.models.owners.get(&owner);
+        let past = self.meter_owner(owner);
         let was_there = past.is_some_and(|it| it.nodes.contains(&node));
         if let Some(instance) = self.instance(InstanceId(owner)) {
             let is_known = was_there || host_of(instance) == Some(node);
@@ -37,7 +37,7 @@ impl State {
 
     fn job_attribution_of(&self, job: &Job) -> Option<ModelAttribution> {
         let id = job.id().0;
-        let past = self.models.owners.get(&id)?;
+        let past = self.meter_owner(id)?;
         let namespace = &job.spec().namespace;
         let mut attribution = self.attribute(namespace, id, WorkKind::Task, Some(id), past.agent);
         attribution.agent_type = attribution.agent_type.or_else(|| past.agent_type.clone());
@@ -84,7 +84,7 @@ impl State {
 
     /// The top-level agent above a sub-agent or a step's job, and otherwise the work itself.
     pub(super) fn top_level_work(&self, work: Id) -> Id {
-        let of_job = self.models.owners.get(&work).and_then(|it| it.agent);
+        let of_job = self.meter_owner(work).and_then(|it| it.agent);
         let agent = self.agents.agent(of_job.unwrap_or(AgentId(work)));
         let root = agent.and_then(|it| self.agent_lineage(it).last());
         root.map_or(work, |it| it.id.0)
@@ -107,7 +107,7 @@ impl State {
                     past.agent_type = agent.and_then(|it| self.root_type(it));
                 }
                 Change::Job(JobChange::Slots { job, node, .. }) => {
-                    let past = self.models.owners.get(&job.0);
+                    let past = self.meter_owner(job.0);
                     if let Some((past, node)) = past.zip(self.node_id(*node))
                         && !past.nodes.contains(&node)
                     {
@@ -155,7 +155,7 @@ impl State {
     }
 
     fn removed_job(&self, id: JobId, now: TimeMs) -> Option<(Id, MeterOwner)> {
-        let mut past = self.models.owners.get(&id.0)?.clone();
+        let mut past = self.meter_owner(id.0)?.clone();
         past.removed = Some((now, self.job_attribution_of(self.job(id)?)?));
         Some((id.0, past))
     }
@@ -175,7 +175,7 @@ impl State {
     }
 
     fn past_with_host(&self, instance: &InstanceRecord) -> MeterOwner {
-        let past = self.models.owners.get(&instance.id.0);
+        let past = self.meter_owner(instance.id.0);
         let mut past = past.cloned().unwrap_or_default();
         past.nodes.extend(host_of(instance));
         past
@@ -193,7 +193,7 @@ impl State {
     /// Removes the overridden limits that a change of the spec has ended. Otherwise they would apply
     /// again if the spec returned to its earlier budget.
     fn remove_outdated_budget(&self, work: Id, out: &mut Vec<Change>) {
-        let Some(changed) = self.models.budgets.get(&work) else {
+        let Some(changed) = self.budget_override(work) else {
             return;
         };
         let of_spec = self.spec_model_budget(work);
@@ -204,10 +204,10 @@ impl State {
     }
 
     fn remove_model_work(&self, work: Id, out: &mut Vec<Change>) {
-        if self.models.work.contains_key(&work) {
+        if self.work_total(work).is_some() {
             out.push(ModelChange::WorkTotal(work, None).into());
         }
-        if self.models.budgets.contains_key(&work) {
+        if self.budget_override(work).is_some() {
             out.push(ModelChange::Budget(work, None).into());
         }
     }

@@ -82,7 +82,8 @@ impl ModelCharges {
         for id in &of.lineage {
             if state.work_subject(*id).is_some() {
                 let is_monthly = state.workload(WorkloadId(*id)).is_some();
-                let total = drafted(&mut self.work, &state.models.work, *id);
+                let stored = || state.work_total(*id).copied().unwrap_or_default();
+                let total = self.work.entry(*id).or_insert_with(stored);
                 total.add(growth, is_monthly.then(|| date.month()));
                 total.has_unaccepted |= growth.unmetered > 0 && of.lineage.last() == Some(id);
             }

@@ -102,7 +102,7 @@ fn set_budget(d: &mut ChangeBuilder<'_>, work: Id, budget: ModelBudget) -> Resul
     check_work(d, work)?;
     let replaces = d.state.spec_model_budget(work);
     let new = BudgetOverride::of(budget, replaces);
-    if d.state.models.budgets.get(&work) != new.as_ref() {
+    if d.state.budget_override(work) != new.as_ref() {
         d.push(ModelChange::Budget(work, new.map(Box::new)));
     }
     Ok(())
@@ -111,7 +111,7 @@ fn set_budget(d: &mut ChangeBuilder<'_>, work: Id, budget: ModelBudget) -> Resul
 fn accept_unmetered(d: &mut ChangeBuilder<'_>, work: Id) -> Result<(), Rejection> {
     check_work(d, work)?;
     let top = d.state.top_level_work(work);
-    let total = d.state.models.work.get(&top).copied();
+    let total = d.state.work_total(top).copied();
     if let Some(mut total) = total.filter(|it| it.has_unaccepted) {
         total.has_unaccepted = false;
         d.push(ModelChange::WorkTotal(top, Some(Box::new(total))));

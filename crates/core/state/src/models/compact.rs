@@ -57,6 +57,5 @@ fn remove_marks(d: &mut ChangeBuilder<'_>) {
 
 /// Whether the meter's owner is gone, so that only this mark lets its reports count.
 fn is_orphaned(state: &State, mark: &MeterMark) -> bool {
-    state.instance(InstanceId(mark.owner)).is_none()
-        && !state.models.owners.contains_key(&mark.owner)
+    state.instance(InstanceId(mark.owner)).is_none() && state.meter_owner(mark.owner).is_none()
 }

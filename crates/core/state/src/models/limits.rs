@@ -60,7 +60,7 @@ impl State {
     /// The calls that count against the budget of a job, sandbox, workload or agent. A workload's
     /// are those of this month. An agent's include those of its sub-agents and jobs.
     pub fn model_spend(&self, work: Id) -> ModelSpend {
-        let total = self.models.work.get(&work).copied().unwrap_or_default();
+        let total = self.work_total(work).copied().unwrap_or_default();
         match self.time() {
             // A copy of the state that no leader drives has no clock.
             TimeMs(0) => total.spent,
@@ -71,7 +71,7 @@ impl State {
     /// The work's own budget. Those of the agents above it apply as well.
     pub fn model_budget(&self, work: Id) -> ModelBudget {
         let of_spec = self.spec_model_budget(work);
-        let changed = self.models.budgets.get(&work);
+        let changed = self.budget_override(work);
         changed.map_or(of_spec, |it| it.over(of_spec))
     }
 
@@ -102,7 +102,7 @@ impl State {
     /// Whether a limit on cost or tokens would refuse the work's calls because of an earlier
     /// unmetered reply. An agent, its sub-agents and their jobs share the answer.
     pub fn has_unaccepted_unmetered(&self, work: Id) -> bool {
-        let total = self.models.work.get(&self.top_level_work(work));
+        let total = self.work_total(self.top_level_work(work));
         total.is_some_and(|it| it.has_unaccepted)
     }
 

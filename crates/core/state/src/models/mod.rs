@@ -12,6 +12,7 @@ mod messages;
 mod pauses;
 pub(crate) mod record;
 mod removed_work;
+mod work_meters;
 
 use std::collections::BTreeMap;
 
@@ -21,6 +22,7 @@ use prism_types::{Id, Name};
 use crate::ledger::set_entry;
 use crate::{AllowanceHolder, DataFormat, State, UsageDate, UsageKey};
 use record::{BudgetOverride, MeterMark, MeterOwner, ModelTotal};
+pub(crate) use work_meters::WorkMeters;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct ModelTable {

@@ -65,7 +65,7 @@ impl State {
 
     /// The agents that are paused for a limit on model calls that is no longer spent.
     pub fn agents_to_continue(&self) -> impl Iterator<Item = AgentId> {
-        let halted = self.agents.attention().flat_map(|it| it.halted);
-        halted.copied().filter(|id| self.can_leave_model_pause(*id))
+        let halted = self.agents.model_paused();
+        halted.filter(|id| self.can_leave_model_pause(*id))
     }
 }

@@ -2,6 +2,7 @@
 
 mod admission;
 mod agents;
+mod cold;
 mod failover;
 mod settings;
 mod totals;

@@ -1,5 +1,6 @@
 //! Runs and commits one round. Readers get its changes only once they are durable.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
@@ -8,6 +9,7 @@ use prism_telemetry::{catalog, global};
 use prism_types::{Reason, Rejection};
 
 use super::host::DaemonHost;
+use crate::cold_source::PinnedSource;
 use crate::handle::Request;
 use crate::{ControlError, Leader};
 
@@ -21,7 +23,8 @@ impl Leader {
         let round = self
             .runner
             .run(&mut self.working, &mut host, batch.as_slice(), now);
-        let handled = round.answers.len();
+        let (handled, mut committed_source) = (round.answers.len(), None);
+        self.check_cold_reads().await?;
         if !round.changes.is_empty() {
             let committed = self.commit(round.batch(self.working.data_format())).await;
             if let Err(why) = &committed {
@@ -34,12 +37,16 @@ impl Leader {
                     }
                 }
             }
-            committed?;
+            committed_source = Some(committed?);
         }
         let mut state = shared.state.write(&*shared.store).await;
         state.set_time(now);
-        if !round.changes.is_empty() {
+        state.release_cold();
+        if let Some(source) = committed_source {
             state.apply(&round.changes);
+            state.attach_cold(source.clone());
+            self.working.attach_cold(source.clone());
+            self.cold_source.replace(source);
             shared.model_calls.after_commit(&round.changes);
             self.control.record_activity(&state, &round.changes);
             self.control.wake_agent_waiters(&state, &round.changes);
@@ -53,7 +60,20 @@ impl Leader {
         Ok(())
     }
 
-    async fn commit(&self, write: Batch) -> Result<(), ControlError> {
+    /// Stops the leader after a failed read of a cold record, which a decision may have taken for absent.
+    async fn check_cold_reads(&self) -> Result<(), ControlError> {
+        let Some(fault) = self.working.cold_fault() else {
+            return Ok(());
+        };
+        let shared = &self.control.shared;
+        shared.stopped.store(true, Ordering::SeqCst);
+        // A deposed leader's reads fail once its store has installed a snapshot.
+        let confirmed = shared.store.confirm(self.leadership.fence).await;
+        Err(confirmed.map_or_else(ControlError::Store, |()| ControlError::Corrupt(fault)))
+    }
+
+    /// Makes a round durable, and returns the store's view of the cold records after it.
+    async fn commit(&self, write: Batch) -> Result<Arc<PinnedSource>, ControlError> {
         let counters = &self.control.shared.counters;
         counters
             .bytes
@@ -68,7 +88,8 @@ impl Leader {
         let us = u64::try_from(start.elapsed().as_micros()).unwrap_or(u64::MAX);
         counters.commit_us.fetch_add(us, Ordering::Relaxed);
         counters.rounds.fetch_add(1, Ordering::Relaxed);
-        Ok(())
+        let pin = store.snapshot().map_err(ControlError::Store)?;
+        Ok(PinnedSource::new(store, pin))
     }
 }
 

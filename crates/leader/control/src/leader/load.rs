@@ -2,12 +2,14 @@
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::time::Duration;
 
 use prism_state::State;
-use prism_store::{BoxFuture, Item, KeyRange, Store};
+use prism_store::{BoxFuture, Item, KeyRange, Revision, Store};
 use prism_types::Fence;
 use tokio::sync::{Notify, mpsc, watch};
 
+use crate::cold_source::{LeaderSource, PinnedSource};
 use crate::committed::CommittedState;
 use crate::handle::{ControlShared, Counters, Request};
 use crate::steps::{RoundConfig, RoundRunner, SessionTable};
@@ -17,6 +19,8 @@ use crate::{Clock, Control, ControlError, Leader};
 const QUEUE_CAPACITY: usize = 4096;
 /// Number of items per page when loading the state.
 const PAGE_SIZE: usize = 4096;
+/// How long a read-only handle reads the cold records of its own revision, and not the latest ones.
+const READ_ONLY_PIN_TIME: Duration = Duration::from_secs(10);
 
 /// Acquires leadership of a store and loads its state.
 ///
@@ -26,9 +30,12 @@ pub fn open(store: Arc<dyn Store>) -> BoxFuture<'static, Result<(Control, Leader
     Box::pin(async move {
         let leadership = store.lead().await.map_err(ControlError::Store)?;
         crate::restore::clean_up_interrupted(&*store, leadership.fence).await?;
-        let mut state = load(&*store, State::LOAD_PREFIXES).await?;
+        let (mut state, source) = load_whole(&store).await?;
+        let mut prefixes = state.result_prefixes();
+        prefixes.insert(0, prism_state::events_prefix().to_owned());
+        let prefixes = Vec::from_iter(prefixes.iter().map(String::as_str));
         let account = |item: Item| state.account(&item.key, &item.value);
-        scan(&*store, State::ACCOUNT_PREFIXES, account).await?;
+        scan(&*store, store.status().revision, &prefixes, account).await?;
         let (control, requests, restores) = new_control(store, state.clone(), leadership.fence);
         control.read(|s| control.services().load(s)).await;
         let runner = control
@@ -41,6 +48,7 @@ pub fn open(store: Arc<dyn Store>) -> BoxFuture<'static, Result<(Control, Leader
             requests,
             runner,
             working: Box::new(state),
+            cold_source: LeaderSource(source),
             id: None,
             server_id: None,
             initialised: false,
@@ -106,7 +114,12 @@ fn new_control(store: Arc<dyn Store>, state: State, fence: Fence) -> ControlWith
 /// Fails if the store has stopped or the stored state cannot be read.
 pub fn open_read_only(store: Arc<dyn Store>) -> BoxFuture<'static, Result<Control, ControlError>> {
     Box::pin(async move {
-        let state = load(&*store, State::LOAD_PREFIXES).await?;
+        let (state, source) = load_whole(&store).await?;
+        let source = Arc::downgrade(&source);
+        prism_spawn::task(async move {
+            tokio::time::sleep(READ_ONLY_PIN_TIME).await;
+            source.upgrade().inspect(|source| source.unpin());
+        });
         let fence = store.status().fence;
         Ok(new_control(store, state, fence).0)
     })
@@ -148,18 +161,36 @@ pub fn load_servers(store: &dyn Store) -> BoxFuture<'_, Result<State, ControlErr
 }
 
 async fn load(store: &dyn Store, prefixes: &[&str]) -> Result<State, ControlError> {
+    load_at(store, store.status().revision, prefixes).await
+}
+
+/// Loads the resident records, and attaches the cold ones of the same revision.
+async fn load_whole(store: &Arc<dyn Store>) -> Result<(State, Arc<PinnedSource>), ControlError> {
+    let pin = store.snapshot().map_err(ControlError::Store)?;
+    let mut state = load_at(&**store, pin.revision, State::LOAD_PREFIXES).await?;
+    let source = PinnedSource::new(store, pin);
+    state.attach_cold(source.clone());
+    Ok((state, source))
+}
+
+async fn load_at(
+    store: &dyn Store,
+    revision: Revision,
+    prefixes: &[&str],
+) -> Result<State, ControlError> {
     let mut entries = Vec::new();
-    scan(store, prefixes, |item| entries.push((item.key, item.value))).await?;
+    let collect = |item: Item| entries.push((item.key, item.value));
+    scan(store, revision, prefixes, collect).await?;
     State::load(entries).map_err(ControlError::Corrupt)
 }
 
 /// Visits all keys with these prefixes at one revision.
 async fn scan(
     store: &dyn Store,
+    revision: Revision,
     prefixes: &[&str],
     mut visit: impl FnMut(Item),
 ) -> Result<(), ControlError> {
-    let revision = store.status().revision;
     for prefix in prefixes {
         let mut range = KeyRange::prefix(*prefix);
         loop {

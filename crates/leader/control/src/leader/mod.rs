@@ -2,6 +2,7 @@
 //! workers. The decisions are in [`crate::steps`].
 
 mod commit;
+pub(crate) mod detach;
 mod host;
 mod load;
 mod notify;
@@ -36,6 +37,8 @@ pub struct Leader {
     runner: RoundRunner,
     /// The copy of the state that rounds change before their commit. No reader sees it.
     working: Box<State>,
+    /// The revision of the store from which both copies of the state read their cold records.
+    cold_source: crate::cold_source::LeaderSource,
     /// The id for a cluster that has none yet.
     id: Option<Id>,
     /// The server on which this leader runs.
@@ -65,6 +68,13 @@ impl Leader {
     #[must_use]
     pub fn with_node_lease(mut self, lease: Millis) -> Self {
         self.runner.config.node_lease = lease;
+        self
+    }
+
+    /// Sets the idle time after which a finished job or a sleeping agent leaves memory.
+    #[must_use]
+    pub fn with_cool_after(mut self, after: Millis) -> Self {
+        self.runner.config.cooling.after = after;
         self
     }
 

@@ -14,7 +14,7 @@ use prism_types::{Millis, NodeId, Rejection, TimeMs};
 pub enum RoundStage {
     /// A queued request.
     Proposal,
-    /// A format upgrade, a timer tick or a clock step.
+    /// A format upgrade, a timer tick, cooling or a clock step.
     Maintenance,
     /// A controller's reconciliation of one parent object, such as a workload.
     Controller,

@@ -4,6 +4,7 @@
 //! the queues, locks, connections and store. Keep unordered maps and randomness out of here.
 
 mod catch_up;
+mod cooling;
 mod delivery;
 mod evictions;
 mod handshake;

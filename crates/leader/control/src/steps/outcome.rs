@@ -1,8 +1,8 @@
 //! The result of a round, and the estimate that bounds its size.
 
 use prism_state::{
-    Action, AgentStateChange, Change, Changes, Command, DataFormat, JobChange, JobCommand, Reply,
-    encode_batch,
+    Action, AgentStateChange, Change, Changes, ColdChange, Command, DataFormat, JobChange,
+    JobCommand, Reply, encode_batch,
 };
 use prism_store::Batch;
 use prism_types::{JobId, Rejection};
@@ -62,6 +62,7 @@ impl RoundOutcome {
                     self.bytes +=
                         usize::try_from(job.key_count() * KEY_BYTES).unwrap_or(ROUND_BYTES);
                 }
+                Change::Cold(ColdChange::Warmed(record)) => self.bytes += record.stored_bytes(),
                 _ => {}
             }
         }

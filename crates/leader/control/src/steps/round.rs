@@ -6,11 +6,12 @@ use std::collections::BTreeMap;
 use prism_controllers::{ParentId, RETRY_DELAY, ReconcileQueue};
 use prism_scheduler::NodeView;
 use prism_state::{
-    AccessCommand, ClusterCommand, Command, DataFormat, JobCommand, Proposal, Reply, State,
-    WorkloadCommand,
+    AccessCommand, ClusterCommand, ColdCommand, Command, CoolingPolicy, DataFormat, JobCommand,
+    Proposal, Reply, State, WorkloadCommand,
 };
 use prism_types::{Id, LEASE, Millis, NodeId, NodeState, Rejection, TimeMs};
 
+use super::cooling::{BatchOutcome, CoolingTimer};
 use super::evictions::{FrozenEvictor, spare_tasks};
 use super::leases::{LeaseTimer, require_expired};
 use super::{LeaseCheck, RoundHost, RoundOutcome, RoundStage};
@@ -29,6 +30,8 @@ pub struct RoundConfig {
     pub max_reconciles: usize,
     /// The scheduler's weights and limits.
     pub scheduler: prism_scheduler::Config,
+    /// When finished jobs and idle agents leave memory.
+    pub cooling: CoolingPolicy,
 }
 
 impl Default for RoundConfig {
@@ -37,6 +40,7 @@ impl Default for RoundConfig {
             node_lease: LEASE,
             max_reconciles: 16,
             scheduler: prism_scheduler::Config::default(),
+            cooling: CoolingPolicy::default(),
         }
     }
 }
@@ -62,6 +66,7 @@ pub struct RoundRunner {
     replan_at: Option<TimeMs>,
     lease_timer: LeaseTimer,
     evictor: FrozenEvictor,
+    cooling: CoolingTimer,
 }
 
 impl RoundRunner {
@@ -76,6 +81,7 @@ impl RoundRunner {
             replan_at: None,
             lease_timer: LeaseTimer::new(steady),
             evictor: FrozenEvictor::default(),
+            cooling: CoolingTimer::default(),
         }
     }
 
@@ -85,6 +91,7 @@ impl RoundRunner {
         let waits = timers.into_iter().flatten().map(|at| at.since(now));
         waits
             .chain(self.replan_at.map(|at| at.since(steady)))
+            .chain(self.cooling.wait(state, self.config.cooling, now, steady))
             .fold(self.lease_timer.due().since(steady), Ord::min)
     }
 
@@ -102,6 +109,7 @@ impl RoundRunner {
         now: TimeMs,
     ) -> RoundOutcome {
         state.set_time(now);
+        state.release_cold();
         let mut round = Round {
             state,
             host,
@@ -139,6 +147,7 @@ impl RoundRunner {
             }
         }
         self.replan_at = round.schedule(&mut self.views, &self.config.scheduler, &mut self.evictor);
+        round.cool(&mut self.cooling, self.config.cooling);
         // Last, because the deadlines in this round's requests were computed before the jump.
         if let Some(by) = round.host.follow_clock() {
             round.now = now.stepped(by);
@@ -214,6 +223,22 @@ impl<H: RoundHost> Round<'_, H> {
             }
         }
         reconciled.wake_at
+    }
+
+    /// Moves a batch of idle records out of memory, if one is due.
+    fn cool(&mut self, timer: &mut CoolingTimer, policy: CoolingPolicy) {
+        let (now, steady) = (self.now, self.host.steady_time());
+        if timer.wait(self.state, policy, now, steady) != Some(Millis(0)) {
+            return;
+        }
+        let before = self.outcome.changes.len();
+        self.execute(RoundStage::Maintenance, &ColdCommand::Cool(policy).into());
+        let outcome = match self.state.next_cooling(policy) {
+            _ if self.outcome.changes.len() == before => BatchOutcome::NoProgress,
+            Some(due) if due <= now => BatchOutcome::MoreDue,
+            _ => BatchOutcome::Done,
+        };
+        timer.finish_batch(outcome, policy.after, steady);
     }
 
     /// Schedules pending work. Returns the monotonic time at which another pass may schedule more.

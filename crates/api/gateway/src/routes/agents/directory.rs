@@ -2,7 +2,7 @@
 
 use axum::body::Body;
 use axum::http::Response;
-use prism_agent_blobs::{Entry, EntryKind, Manifest, WORKDIR_ORIGINALS};
+use prism_agent_blobs::{EntryKind, Manifest, ManifestEntry, WORKDIR_ORIGINALS};
 use prism_agents::AgentRecord;
 use prism_api::FileType;
 use prism_api::agent::{AgentFile, AgentStateView};
@@ -90,7 +90,7 @@ async fn manifest(app: &App, agent: &AgentRecord) -> Result<Manifest, Rejection>
     }
 }
 
-fn file_view(manifest: &Manifest, entry: &Entry) -> AgentFile {
+fn file_view(manifest: &Manifest, entry: &ManifestEntry) -> AgentFile {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     let (kind, target) = match &entry.kind {
         EntryKind::Directory => (FileType::Dir, None),

@@ -95,9 +95,9 @@ pub(crate) fn set_snapshot_bytes(d: &mut ChangeBuilder<'_>, name: &Name, bytes: 
 pub(crate) fn empty(d: &mut ChangeBuilder<'_>, name: &Name) -> Result<Reply, Rejection> {
     check_removable(d, name)?;
     // Agents go first, because their steps may still refer to jobs.
-    match d.state.agents.namespace_bytes(name) {
-        0 => _ = remove_jobs(d, name),
-        _ => crate::agents::decide::removal::empty_namespace(d, name),
+    match d.state.agents.uses_namespace(name) {
+        false => _ = remove_jobs(d, name),
+        true => crate::agents::decide::removal::empty_namespace(d, name),
     }
     Ok(Reply::Ok)
 }

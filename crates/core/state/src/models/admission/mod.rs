@@ -52,6 +52,7 @@ impl CallAdmission {
     /// Creates the admission of a leader that takes over at `now`.
     pub fn new(state: &State, now: TimeMs) -> Self {
         let has_metered_work = !state.models.owners.is_empty()
+            || state.has_cold_metered_work()
             || (state.instances()).any(|it| !it.spec.attached.model_apis.is_empty());
         let nodes = state.nodes().map(|node| node.record());
         let unread_nodes = nodes

@@ -87,6 +87,18 @@ impl ClusterClient {
         })
     }
 
+    /// Fetches a server's Prometheus metrics.
+    pub fn metrics(&self, server: usize) -> Result<String> {
+        self.runtime.block_on(async {
+            let mut body = self.clients[server].stream(routes::Metrics).await?;
+            let mut text = Vec::new();
+            while let Some(part) = body.next().await? {
+                text.extend_from_slice(&part);
+            }
+            Ok(String::from_utf8(text)?)
+        })
+    }
+
     /// Tries each server in turn and returns the first successful response.
     fn try_each<T, F>(&self, call: impl Fn(Client) -> F) -> Result<T>
     where

@@ -14,7 +14,7 @@ use crate::member::Kind;
 use crate::site::{SERVERS, TestCluster};
 use crate::soak::SoakLoad;
 use crate::stateful::StatefulLoad;
-use crate::{archive, bucket, clock, revert};
+use crate::{archive, bucket, clock, cold_records, revert};
 
 /// Exit code of a server after a failed fsync.
 const EXIT_DISK_FAILED: i32 = 70;
@@ -52,6 +52,10 @@ pub enum Fault {
     FullDisk,
     /// Fails an fsync of a server's log. The server must exit, and is then restarted.
     SyncFails,
+    /// Kills a server, or fails its write, at a failpoint in a flush of its database.
+    FlushFails,
+    /// Corrupts, truncates or deletes a stopped server's database. The server must rebuild it.
+    DamageStore,
     /// Delays each packet to and from a server or etcd member independently, which also reorders them.
     Delay,
     /// Restarts a server from an earlier copy of its disk.
@@ -98,6 +102,8 @@ impl Fault {
             Self::RouterRestart => "router_restart",
             Self::FullDisk => "full_disk",
             Self::SyncFails => "sync_fails",
+            Self::FlushFails => "flush_fails",
+            Self::DamageStore => "damage_store",
             Self::Delay => "delay",
             Self::RevertServer => "revert_server",
             Self::ClockJump => "clock_jump",
@@ -155,6 +161,8 @@ impl Fault {
             }
             Self::FullDisk => full_disk(site, random, index)?,
             Self::SyncFails => sync_fails(site, random, index)?,
+            Self::FlushFails => return cold_records::fail_flush(site, random, index),
+            Self::DamageStore => return cold_records::damage_database(site, random, index),
             Self::Database(fault) => return fault.inject(site, load, random),
             Self::Delay => return delay(site, random),
             Self::RevertServer => revert::server(site, random, index)?,

@@ -11,6 +11,7 @@ mod backups;
 pub mod bucket;
 mod clock;
 mod cluster_client;
+mod cold_records;
 mod counts;
 pub mod database;
 mod delay;

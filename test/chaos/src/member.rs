@@ -97,15 +97,25 @@ impl Member {
     /// # Errors
     /// Fails if it is already running.
     pub fn start(&mut self, extra_args: &[&str]) -> Result<()> {
+        self.start_with_env(extra_args, &[])
+    }
+
+    /// Like [`Self::start`], with further environment variables.
+    ///
+    /// # Errors
+    /// Fails if it is already running.
+    pub fn start_with_env(&mut self, extra_args: &[&str], env: &[(&str, &str)]) -> Result<()> {
         let mut command = self.machine.prism(&self.env, "prismd");
         command
             .arg(format!("--name={}", self.name))
             .arg(format!("--data-dir={}", self.data().display()))
             .args(&self.store_args)
-            .args(extra_args);
+            .args(extra_args)
+            .envs(env.iter().copied());
         match self.kind {
             Kind::Server => {
                 let address = &self.addresses[0];
+                command.envs(crate::cold_records::SERVER_ENV);
                 command.args([
                     format!("--api={address}:8008"),
                     format!("--serf={address}:4200"),

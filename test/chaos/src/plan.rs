@@ -57,7 +57,7 @@ const SAMPLE: &[Fault] = &[
 /// The sample includes the first of these. With etcd, the servers have no log whose sync could fail.
 const fn specific_to(store: StoreBackend) -> &'static [Fault] {
     match store {
-        StoreBackend::Raft => &[Fault::SyncFails],
+        StoreBackend::Raft => &[Fault::SyncFails, Fault::FlushFails, Fault::DamageStore],
         StoreBackend::Etcd => &[
             Fault::KillEtcd,
             Fault::KillEtcds,

@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use prism_e2e::chaos::{Random, SoakOptions};
 
 use crate::bucket::TestBucket;
+use crate::cold_records;
 use crate::counts::Counts;
 use crate::database::service;
 use crate::health;
@@ -222,6 +223,7 @@ fn heal_and_verify(
         Ok(jobs) => jobs,
         Err(e) => bail!("the client of jobs: {e:#}"),
     };
+    cold_records::wait_until_cold(&site.access, "job")?;
     let recorded = jobs::check(&site.access, counts, jobs)?;
     counts.lock().recorded(recorded);
     histories.read_all(&site.access, counts)

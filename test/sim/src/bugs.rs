@@ -101,6 +101,10 @@ bugs! {
     SendNotReplayed = "send-not-replayed",
     /// The journal of a woken agent stays in its archive.
     NeverUnarchived = "never-unarchived",
+    /// The commit that cools a record deletes its resident keys, but writes no cold keys.
+    CooledNotStored = "cooled-not-stored",
+    /// The commit that warms a record leaves its cold keys in the store.
+    WarmedStaysCold = "warmed-stays-cold",
 }
 
 impl Bug {
@@ -127,6 +131,7 @@ impl Bug {
             Self::DirectorySavedLate => "directories_match_journals",
             Self::SendNotReplayed => "messages_arrive_once_in_order",
             Self::NeverUnarchived => "agents_finish",
+            Self::WarmedStaysCold => "cold_records_are_unchanged",
             _ => return None,
         })
     }

@@ -41,6 +41,16 @@ const INSTANCE_COVERAGE: &[(u64, &str)] = &[
     (50, "an instance restarted after a longer backoff"),
 ];
 
+/// Situations with cold jobs, and the number of seeds that is enough for all of them.
+const COLD_JOB_COVERAGE: (u64, &[&str]) = (
+    100,
+    &[
+        "a job cooled",
+        "a job was warmed",
+        "a leader took over cold jobs",
+    ],
+);
+
 /// Situations that must each occur in at least one run.
 const JOB_COVERAGE: &[&str] = &[
     "a daemon was stuck",
@@ -244,6 +254,9 @@ fn check_coverage(totals: &Totals) -> Result<()> {
             .iter()
             .copied()
             .filter(|_| totals.seeds - totals.agent_runs >= COVERAGE_SEEDS_MIN);
+        let (seeds, cold_jobs) = COLD_JOB_COVERAGE;
+        let cold_jobs =
+            (cold_jobs.iter().copied()).filter(|_| totals.seeds - totals.agent_runs >= seeds);
         let agents = AGENT_COVERAGE
             .iter()
             .filter(|(runs, _)| totals.agent_runs >= *runs);
@@ -255,6 +268,7 @@ fn check_coverage(totals: &Totals) -> Result<()> {
             .copied()
             .filter(|_| totals.instance_runs >= WORKLOAD_COVERAGE_RUNS);
         let all = jobs
+            .chain(cold_jobs)
             .chain(workloads)
             .chain(instances.chain(agents).map(|(_, situation)| *situation));
         all.filter(|situation| !totals.seen.contains_key(situation))

@@ -1,6 +1,9 @@
 //! Derives cluster size, client behaviour and fault kinds from a seed. Each fault kind is enabled independently (swarm testing),
 //! so some runs have one kind and others have all.
 
+use prism_state::CoolingPolicy;
+use prism_types::Millis;
+
 use crate::rng::Rng;
 
 /// Maximum number of messages in flight to a worker when no faults are active.
@@ -77,6 +80,24 @@ kinds! {
     transfers,
     /// A deposed leader does not notice for a while.
     late_notice,
+}
+
+/// Chooses when records leave memory. Half of the seeds have the default, which outlasts most runs.
+/// A generator of its own leaves the events of those seeds independent of this choice.
+pub fn draw_cooling(seed: u64) -> CoolingPolicy {
+    let (mut rng, default) = (
+        Rng::new(seed.rotate_left(32) ^ 0xc01d),
+        CoolingPolicy::default(),
+    );
+    match rng.below(6) {
+        0 => CoolingPolicy::IMMEDIATE,
+        1 => CoolingPolicy {
+            after: Millis(rng.within(100, 3_000)),
+            ..default
+        },
+        2 => CoolingPolicy { keep: 1, ..default },
+        _ => default,
+    }
 }
 
 /// The parameters of a run, derived from its seed.

@@ -239,6 +239,8 @@ pub struct Sim {
     pub agents: AgentWorld,
     /// The parameters derived from the seed.
     pub setup: Setup,
+    /// When the leader moves records out of memory.
+    pub cooling: prism_state::CoolingPolicy,
     /// The injected bug, if any.
     pub bug: Option<Bug>,
     /// The network.
@@ -278,6 +280,7 @@ impl Sim {
             instance_rng: Rng::new(!seed),
             agents: AgentWorld::default(),
             setup,
+            cooling: crate::setup::draw_cooling(seed),
             bug,
             conns: BTreeMap::new(),
             servers: Vec::new(),

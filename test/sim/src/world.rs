@@ -113,7 +113,7 @@ impl World {
         }
         let setup = sim.setup.clone();
         if verbose {
-            println!("{setup:?}");
+            println!("{setup:?}\n{:?}", sim.cooling);
         }
         sim.servers = (0..setup.servers).collect();
         let config = Config {

@@ -9,14 +9,18 @@ use serde_json::{Value, json};
 use super::Totals;
 use super::service::{ADDRESS, EffectService};
 use crate::cluster_client::ClusterAccess;
+use crate::cold_records::wait_until_cold;
 use crate::operator::{Operator, eventually};
 
 pub const NAMES: [&str; 3] = ["a0", "a1", "a2"];
+/// The agent that stops between two messages, and so cools. The others keep their processes.
+const SLEEPER: &str = NAMES[0];
 /// Each message leaves a saved directory on the servers' small disks until garbage collection.
 const MESSAGE_PAUSE: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
 pub struct AgentLoad {
+    access: ClusterAccess,
     operator: Operator,
     service: EffectService,
     /// The number of acknowledged messages of each agent.
@@ -32,13 +36,15 @@ impl AgentLoad {
         let operator = Operator::new(access);
         operator.place.write("agent.py", include_str!("agent.py"));
         for name in NAMES {
+            let idle_after = if name == SLEEPER { "200ms" } else { "5s" };
             let line = format!(
-                "agent run {name} --detach --python=none --cpu=50m --memory=128Mi --network={ADDRESS} \
-                 --env=EFFECTS_URL=http://{ADDRESS} -- python3 agent.py"
+                "agent run {name} --detach --idle-after={idle_after} --python=none --cpu=50m --memory=128Mi \
+                 --network={ADDRESS} --env=EFFECTS_URL=http://{ADDRESS} -- python3 agent.py"
             );
             operator.retry(&line.split(' ').collect::<Vec<_>>())?;
         }
         Ok(Self {
+            access: access.clone(),
             operator,
             service,
             sent: Default::default(),
@@ -112,6 +118,17 @@ impl AgentLoad {
     fn finish_agent(&self, name: &str, sent: &AtomicU64) -> Result<()> {
         // The last attempt may have been delivered without an acknowledgement.
         eventually("the last message", || self.send_next(name, sent))?;
+        if name == SLEEPER {
+            eventually("the agent to sleep", || {
+                let view = self.view(name)?;
+                ensure!(
+                    view["state"] == "WAITING" && view["instance"].is_null(),
+                    "{view}"
+                );
+                Ok(())
+            })?;
+            wait_until_cold(&self.access, "agent")?;
+        }
         eventually("the stop message", || self.send(name, "stop"))?;
         let view = eventually("the agent to complete", || {
             let view = self.view(name)?;

@@ -9,7 +9,7 @@ use prism_scheduler::NodeView;
 use prism_state::{Change, Changes, Command, JobCommand, Reply, State};
 use prism_types::{Millis, NodeId, Rejection, TimeMs};
 
-use super::{Request, SimLink, planted};
+use super::{Request, SimLink, cooling, planted};
 use crate::bugs::Bug;
 use crate::instances::coverage::count_decision;
 use crate::instances::delete_outdated;
@@ -109,6 +109,7 @@ impl RoundHost for SimHost<'_> {
             rollouts_respect_max_unavailable::check(self.sim, state, changes);
         }
         count_decision(self.sim, state, command, changes);
+        cooling::count_moves(self.sim, command, changes);
         let unchanged = addresses_are_unique::before(state, changes);
         let lifetimes = sandbox_lifetimes_hold::holds(self.sim, state, command, changes, self.now);
         self.sim.check("sandbox_lifetimes_hold", lifetimes);

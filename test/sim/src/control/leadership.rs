@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 
 use prism_control::steps::{RoundConfig, RoundRunner, SessionTable, first_commands};
-use prism_state::{ClusterCommand, Command, State};
+use prism_state::{ClusterCommand, Command, CoolingPolicy, State};
 use prism_types::{Fence, Id, TimeMs};
 
 use super::{Control, Origin, Unconfirmed, agents};
 use crate::bugs::Bug;
 use crate::instances::Feature;
+use crate::invariants::cold_records_are_unchanged::ResidentTwin;
 use crate::invariants::{a_retry_waits_no_longer_than_it_may, the_state_is_what_the_store_holds};
 use crate::net::Frame;
 use crate::server::Server;
@@ -42,6 +43,7 @@ impl Server {
             first_commands(&state, Id::new(now.0, u128::from(sim.rng.next_u64())));
         let config = RoundConfig {
             max_reconciles: ROUND_PARENTS,
+            cooling: sim.cooling,
             ..RoundConfig::default()
         };
         self.control = Some(Control {
@@ -53,6 +55,8 @@ impl Server {
             upgrades_format: Feature::Pauses.is_on(sim)
                 || state.cluster().is_some()
                 || now.0.is_multiple_of(2),
+            resident_twin: (sim.cooling != CoolingPolicy::default())
+                .then(|| ResidentTwin::of(&state)),
             state,
             sessions: SessionTable::new(now),
             connections: BTreeMap::new(),
@@ -113,6 +117,12 @@ impl Server {
 }
 
 fn check_takeover(sim: &mut Sim, state: &State, now: TimeMs) {
+    if state.resident_jobs().count() < state.jobs().count() {
+        sim.sometimes("a leader took over cold jobs");
+    }
+    if state.agents().resident().len() < state.agents().agent_count() {
+        sim.sometimes("a leader took over cold agents");
+    }
     let truth = &sim.truth;
     let verdict = truth.acknowledged.check(state);
     let keys_verdict = truth.keys.check(state);

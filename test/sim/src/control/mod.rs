@@ -5,6 +5,7 @@ mod agents;
 mod clients;
 mod confirmation;
 mod connection;
+mod cooling;
 mod delivery;
 mod handshake;
 mod host;
@@ -20,6 +21,7 @@ use prism_control::steps::{RoundRunner, SessionTable};
 use prism_state::{Proposal, State};
 use prism_types::{Fence, NodeId, TimeMs};
 
+use crate::invariants::cold_records_are_unchanged::ResidentTwin;
 use confirmation::Unconfirmed;
 use connection::Connection;
 pub use connection::SimLink;
@@ -57,6 +59,8 @@ pub struct Control {
     pub fence: Fence,
     /// Includes uncommitted changes while [`Control::is_committing`].
     pub state: State,
+    /// Present in the runs that cool records early. It has only committed changes.
+    resident_twin: Option<ResidentTwin>,
     /// The open sessions.
     pub sessions: SessionTable<SimLink>,
     /// All workers' connections, including those in a handshake.

@@ -9,7 +9,7 @@ use prism_state::{ClusterCommand, Command, Proposal, Reply};
 use prism_types::{NodeState, Rejection};
 
 use super::host::SimHost;
-use super::{Origin, Request, agents, planted};
+use super::{Origin, Request, agents, cooling, planted};
 use crate::bugs::Bug;
 use crate::invariants::the_state_is_what_the_store_holds;
 use crate::log::Write;
@@ -100,9 +100,10 @@ impl Server {
         }
         control.ticket += 1;
         let ticket = control.ticket;
+        let batch = round.outcome.batch(control.state.data_format());
         let write = Write {
             fence: control.fence,
-            batch: Arc::new(round.outcome.batch(control.state.data_format())),
+            batch: Arc::new(cooling::with_planted_bugs(sim, batch)),
         };
         sim.note("control.commits", [u64::from(self.id), ticket, changes]);
         let early = match sim.has_bug(Bug::AckBeforeCommit) {
@@ -130,6 +131,7 @@ impl Server {
             return self.resign(sim);
         };
         control.revision = revision.0;
+        control.attach_cold(sim, &round.outcome.changes, &self.table, revision);
         if ticket % COMPARE_EVERY == 1 && self.table.revision() == revision {
             let verdict = the_state_is_what_the_store_holds::check(&control.state, &self.table);
             sim.check("the_state_is_what_the_store_holds", verdict);
@@ -146,6 +148,7 @@ impl Server {
 
     fn announce(&mut self, sim: &mut Sim, mut round: PendingRound) {
         agents::observe_commit(sim, &round.outcome.changes);
+        self.retry_cooled_jobs(sim, &round.outcome.changes);
         let responses = round.take_responses();
         let deliveries = Deliveries::new(round.outcome.actions);
         self.deliver(sim, deliveries.before_responses);

@@ -19,7 +19,7 @@ pub(crate) fn holds(sim: &Sim, state: &State) -> CheckResult {
             agent.state()
         )
     }));
-    let (found, expected) = (table.agents().len(), sim.agents.scripts.len());
+    let (found, expected) = (table.agent_count(), sim.agents.scripts.len());
     if unfinished.is_empty() && found == expected {
         return Ok(());
     }

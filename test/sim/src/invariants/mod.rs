@@ -15,6 +15,7 @@ pub mod addresses_are_unique;
 pub mod agents_finish;
 pub mod an_agent_has_one_process;
 pub mod an_attempt_has_one_outcome;
+pub mod cold_records_are_unchanged;
 pub mod committed_entries_never_change;
 pub mod directories_match_journals;
 pub mod drains_empty_their_nodes;

@@ -1,6 +1,9 @@
 //! Invariant: the leader's state is internally consistent and equals the state loaded from the store.
 
-use prism_state::State;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use prism_state::{COLD_PREFIX, ColdSource, State};
 use prism_store::{KeyRange, Revision, Table};
 
 use super::CheckResult;
@@ -20,7 +23,25 @@ pub fn load(
         let page = page.map_err(|e| e.to_string())?;
         entries.extend(page.items.into_iter().map(|i| (i.key, i.value)));
     }
-    State::load(entries).map_err(|e| e.to_string())
+    let mut state = State::load(entries).map_err(|e| e.to_string())?;
+    state.attach_cold(cold_source(table, revision)?);
+    Ok(state)
+}
+
+/// Copies a table's cold keys at a revision, which stands in for the real leader's pinned snapshot.
+pub fn cold_source(
+    table: &Table,
+    revision: Option<Revision>,
+) -> Result<Arc<dyn ColdSource>, String> {
+    let page = table.range(&KeyRange::prefix(COLD_PREFIX), revision, usize::MAX);
+    let items = page.map_err(|e| e.to_string())?.items.into_iter();
+    let pairs = items.map(|item| {
+        (
+            String::from_utf8_lossy(&item.key).into_owned(),
+            item.value.to_vec(),
+        )
+    });
+    Ok(Arc::new(BTreeMap::from_iter(pairs)))
 }
 
 /// Compares the leader's state with the store. Call it after a commit, while the table is at that revision.

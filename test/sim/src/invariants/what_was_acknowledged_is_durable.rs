@@ -12,6 +12,8 @@ use super::CheckResult;
 pub struct Acknowledged {
     jobs: BTreeMap<JobId, u64>,
     record_cancellation: BTreeSet<JobId>,
+    /// Jobs that may run again, even after a cancellation.
+    retried: BTreeSet<JobId>,
 }
 
 impl Acknowledged {
@@ -23,6 +25,11 @@ impl Acknowledged {
     /// Records an acknowledged cancellation.
     pub fn record_cancellation(&mut self, job: JobId) {
         self.record_cancellation.insert(job);
+    }
+
+    /// Records a request to retry a job. Returns whether it is the first.
+    pub fn record_retry(&mut self, job: JobId) -> bool {
+        self.retried.insert(job)
     }
 
     /// IDs of the acknowledged jobs.
@@ -38,6 +45,7 @@ impl Acknowledged {
             };
             let is_finished = job.record().state.is_final();
             if self.record_cancellation.contains(id)
+                && !self.retried.contains(id)
                 && !is_finished
                 && job.record().cancel.is_none()
             {

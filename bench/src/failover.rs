@@ -1,5 +1,5 @@
 //! `failover`: repeatedly kills the leader of three servers under load. Measures the time until writes succeed again, and checks
-//! for lost or duplicated acknowledged writes. Then repeats this with a large state. `PRISM_BENCH_RECORDS` runs only that part, at the given size.
+//! for lost or duplicated acknowledged writes.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -30,30 +30,17 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 type Acknowledged = Arc<Mutex<BTreeMap<String, String>>>;
 
 pub fn run(scale: Scale) -> Result<Value> {
-    if let Ok(count) = std::env::var("PRISM_BENCH_RECORDS") {
-        let records = count
-            .parse()
-            .context("PRISM_BENCH_RECORDS must be a number")?;
-        return block_on(measure(scale.pick(5, 2), records, scale));
-    }
-    let records = scale.pick(100_000, 200);
-    let mut metrics = block_on(measure(scale.pick(30, 2), 0, scale))?;
-    metrics["large_state"] = block_on(measure(scale.pick(5, 2), records, scale))?;
-    Ok(metrics)
+    block_on(measure(scale.pick(30, 2), scale))
 }
 
-/// Kills `runs` leaders of a new cluster that holds `records` jobs and as many agents.
-async fn measure(runs: u32, records: u64, scale: Scale) -> Result<Value> {
+/// Kills `runs` leaders of a new cluster.
+async fn measure(runs: u32, scale: Scale) -> Result<Value> {
     let dir = tempfile::tempdir()?;
     let mut servers = start_cluster(dir.path()).await?;
-    let client = servers[0].client_with_timeout(RECOVERY_TIMEOUT)?;
-    crate::large_state::fill(&client, records).await?;
-    wait_until_healthy(&servers).await?;
-    let leader_kib = crate::procs::rss_kib(servers[leader(&servers).await?].pid);
     let load = Load::start(&servers);
     let mut times = Vec::new();
     for run in 1..=runs {
-        let took = measure_failover(&mut servers, run).await?;
+        let took = measure_failover(&mut servers, run).await?.next_write;
         load.refresh_clients(&servers);
         times.push(took);
         if run % 10 == 0 || scale.quick {
@@ -71,9 +58,6 @@ async fn measure(runs: u32, records: u64, scale: Scale) -> Result<Value> {
     }
     Ok(json!({
         "runs": runs,
-        "jobs": records,
-        "agents": records,
-        "leader_rss_mib": leader_kib / 1024,
         "median_ms": round(median(times.clone()).as_secs_f64() * 1000.0),
         "p90_ms": percentile_ms(&mut times.clone(), 0.9),
         "max_ms": percentile_ms(&mut times, 1.0),
@@ -91,12 +75,12 @@ async fn start_cluster(dir: &Path) -> Result<Vec<Server>> {
         let other = servers[0].start_peer(&dir.join(format!("s{n}"))).await?;
         servers.push(other);
     }
-    wait_until_healthy(&servers).await?;
+    wait_until_healthy(&servers, RECOVERY_TIMEOUT).await?;
     Ok(servers)
 }
 
 /// Waits until every server is a voter and has caught up with the log.
-async fn wait_until_healthy(servers: &[Server]) -> Result<()> {
+pub async fn wait_until_healthy(servers: &[Server], timeout: Duration) -> Result<()> {
     let start = Instant::now();
     loop {
         for server in servers {
@@ -107,16 +91,13 @@ async fn wait_until_healthy(servers: &[Server]) -> Result<()> {
                 return Ok(());
             }
         }
-        ensure!(
-            start.elapsed() < RECOVERY_TIMEOUT,
-            "not all servers came back"
-        );
+        ensure!(start.elapsed() < timeout, "not all servers caught up");
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
 /// Waits for a leader and returns its index.
-async fn leader(servers: &[Server]) -> Result<usize> {
+pub async fn leader(servers: &[Server]) -> Result<usize> {
     let start = Instant::now();
     loop {
         for server in servers {
@@ -135,9 +116,17 @@ async fn leader(servers: &[Server]) -> Result<usize> {
     }
 }
 
-/// Kills the leader and returns the time until another server acknowledges a write. Restores the
-/// cluster before returning.
-async fn measure_failover(servers: &mut [Server], run: u32) -> Result<Duration> {
+/// The times of one failover.
+#[derive(Debug)]
+pub struct FailoverTimes {
+    /// From the kill until another server acknowledges a write.
+    pub next_write: Duration,
+    /// From starting the killed server until it is ready and has caught up.
+    pub restart: Duration,
+}
+
+/// Kills the leader, and restarts it once another server has acknowledged a write.
+pub async fn measure_failover(servers: &mut [Server], run: u32) -> Result<FailoverTimes> {
     let leader_index = leader(servers).await?;
     servers[leader_index].kill()?;
     let start = Instant::now();
@@ -154,14 +143,17 @@ async fn measure_failover(servers: &mut [Server], run: u32) -> Result<Duration> 
         ensure!(start.elapsed() < RECOVERY_TIMEOUT, "nobody takes a write");
         others.rotate_left(1);
     }
-    let took = start.elapsed();
+    let next_write = start.elapsed();
     servers[leader_index].restart().await?;
-    wait_until_healthy(servers).await?;
-    Ok(took)
+    wait_until_healthy(servers, RECOVERY_TIMEOUT).await?;
+    Ok(FailoverTimes {
+        next_write,
+        restart: start.elapsed() - next_write,
+    })
 }
 
 /// Submits a single-task job with an idempotency key, and returns its ID.
-pub async fn submit(client: &Client, key: &str) -> Result<String> {
+async fn submit(client: &Client, key: &str) -> Result<String> {
     let body = json!({
         "job": "failover", "command": ["/bin/true"], "isolation": "none", "retries": 10,
         "resources": {"cpu": "10m", "memory": "4Mi"},

@@ -60,21 +60,44 @@ use anyhow::{Context, Result, bail};
 use prism_types::nearest;
 use serde_json::{Value, json};
 
-const USAGE: &str =
-    "usage: prism-bench NAME [--quick] [--json] [--allow-unoptimised], or prism-bench --list";
+const USAGE: &str = "usage: prism-bench NAME [--quick] [--json] [--allow-unoptimised], or prism-bench --list\n\
+    large-state also takes --records=N (1000000), --samples=N (500) and --woken=N (10000)";
 const NOT_OPTIMISED: &str = "not every program is a release build; run `cargo xtask bench`, \
     with PRISM_BIN_DIR unset or set to a directory named release";
 
-/// Selects a full or a quick benchmark run.
-#[derive(Clone, Copy, Debug)]
+/// Selects a full or a quick benchmark run, or the sizes of `large-state`.
+#[derive(Clone, Copy, Debug, Default)]
 struct Scale {
     quick: bool,
+    /// The number of agents, and also of jobs.
+    records: Option<u64>,
+    /// The agents that really run before the others are copied from them.
+    samples: Option<u64>,
+    /// The agents that are woken at once.
+    woken: Option<u64>,
 }
 
 impl Scale {
     /// Returns the value for the selected scale.
     fn pick<T>(self, full: T, quick: T) -> T {
         if self.quick { quick } else { full }
+    }
+
+    /// Applies a flag such as `--records=1000`. Returns `None` for any other argument.
+    fn set_size(&mut self, flag: &str) -> Option<()> {
+        let (name, value) = flag.split_once('=')?;
+        let size = match name {
+            "--records" => &mut self.records,
+            "--samples" => &mut self.samples,
+            "--woken" => &mut self.woken,
+            _ => return None,
+        };
+        *size = Some(value.parse().ok()?);
+        Some(())
+    }
+
+    fn has_sizes(self) -> bool {
+        self.records.or(self.samples).or(self.woken).is_some()
     }
 }
 
@@ -154,7 +177,7 @@ const BENCHES: &[Bench] = &[
     },
     Bench {
         name: "failover",
-        about: "write downtime and data loss when the leader is killed under load, also with 100,000 jobs and 100,000 agents",
+        about: "write downtime and data loss when the leader is killed under load",
         run: failover::run,
     },
     Bench {
@@ -171,6 +194,11 @@ const BENCHES: &[Bench] = &[
         name: "image-start",
         about: "cold and warm start times for a registry image, compared with `docker run`",
         run: image_start::run,
+    },
+    Bench {
+        name: "large-state",
+        about: "memory, failover, lists and waking with a million agents and a million jobs, copied from real samples",
+        run: large_state::run,
     },
     Bench {
         name: "microvm-start",
@@ -290,7 +318,7 @@ fn main() -> ExitCode {
 
 fn real_main() -> Result<ExitCode> {
     let mut names = Vec::new();
-    let mut scale = Scale { quick: false };
+    let mut scale = Scale::default();
     let mut allow_unoptimised = false;
     for arg in std::env::args().skip(1) {
         match arg.as_str() {
@@ -308,6 +336,7 @@ fn real_main() -> Result<ExitCode> {
                 println!("{USAGE}");
                 return Ok(ExitCode::SUCCESS);
             }
+            flag if scale.set_size(flag).is_some() => {}
             flag if flag.starts_with('-') => return Ok(usage(&format!("no option {flag:?}"))),
             name => names.push(name.to_owned()),
         }
@@ -320,6 +349,9 @@ fn real_main() -> Result<ExitCode> {
         let hint = suggestion.map_or_else(String::new, |n| format!("; did you mean {n:?}?"));
         return Ok(usage(&format!("no bench {name:?}{hint}")));
     };
+    if scale.has_sizes() && name != "large-state" {
+        return Ok(usage("only large-state takes sizes"));
+    }
     let profiles = profile::BuildProfiles::detect(&servers::bin_dir()?);
     eprintln!("build profile: {profiles}");
     if !profiles.is_optimised() && !allow_unoptimised {

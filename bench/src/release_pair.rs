@@ -1,9 +1,8 @@
 //! Runs the current `prismd` and, if its programs are given, the release with data format 4.
 
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use prism_client::Client;
 use serde_json::{Value, json};
 
@@ -40,7 +39,7 @@ pub async fn with_server<T>(
     work: impl AsyncFnOnce(&Client) -> Result<T>,
 ) -> Result<T> {
     let temporary = tempfile::tempdir()?;
-    let server = Contender::start(programs, temporary.path().join("bench")).await?;
+    let server = ComparedServer::start(programs, &temporary.path().join("bench")).await?;
     let result = work(&server.client).await;
     let stopped = server.stop();
     let value = result.with_context(|| format!("with the programs in {}", programs.display()))?;
@@ -48,19 +47,15 @@ pub async fn with_server<T>(
 }
 
 /// A server of either release.
-pub struct Contender {
-    prismd: PathBuf,
-    dir: PathBuf,
+pub struct ComparedServer {
     server: Server,
     pub client: Client,
 }
 
-impl Contender {
-    pub async fn start(programs: &Path, dir: PathBuf) -> Result<Self> {
-        let server = Server::bootstrap_from(programs, &dir).await?;
+impl ComparedServer {
+    pub async fn start(programs: &Path, dir: &Path) -> Result<Self> {
+        let server = Server::bootstrap_from(programs, dir).await?;
         Ok(Self {
-            prismd: programs.join("prismd"),
-            dir,
             client: server.client_with_timeout(PROCESS_TIMEOUT)?,
             server,
         })
@@ -68,19 +63,6 @@ impl Contender {
 
     /// Stops the server and its supervisor, which would otherwise outlive it.
     pub fn stop(mut self) -> Result<()> {
-        self.server.stop()?;
-        let ended = Command::new(&self.prismd)
-            .args(["end", "--data-dir"])
-            .arg(self.dir.join("data"))
-            .env("HOME", &self.dir)
-            .env("XDG_CONFIG_HOME", self.dir.join("config"))
-            .output()?;
-        ensure!(
-            ended.status.success(),
-            "`{} end` failed: {}",
-            self.prismd.display(),
-            String::from_utf8_lossy(&ended.stderr)
-        );
-        Ok(())
+        self.server.stop_with_work()
     }
 }

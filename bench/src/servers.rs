@@ -11,7 +11,9 @@ use prism_client::Client;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
-/// Time limit for a server to start or stop.
+/// Time limit for a server to start, which can include receiving a large snapshot.
+pub const START_TIMEOUT: Duration = Duration::from_secs(600);
+/// Time limit for a server to stop, and for short work to finish.
 pub const PROCESS_TIMEOUT: Duration = Duration::from_secs(60);
 /// Timeout for one API request. The client retries an unreachable server until it expires.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
@@ -28,6 +30,7 @@ pub fn bin_dir() -> Result<PathBuf> {
 
 /// A server process, with its directory and addresses.
 pub struct Server {
+    prismd: PathBuf,
     dir: PathBuf,
     child: Child,
     /// Client for the server's API.
@@ -119,12 +122,9 @@ impl Server {
             if let Some(status) = child.try_wait()? {
                 bail!("prismd ended with {status}: {}", log(dir));
             }
-            if start.elapsed() > PROCESS_TIMEOUT {
+            if start.elapsed() > START_TIMEOUT {
                 child.kill()?;
-                bail!(
-                    "prismd is not ready after {PROCESS_TIMEOUT:?}: {}",
-                    log(dir)
-                );
+                bail!("prismd is not ready after {START_TIMEOUT:?}: {}", log(dir));
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         };
@@ -132,6 +132,7 @@ impl Server {
             parse_addresses(&text).context("prismd said where it is in other words")?;
         let token = token_of(dir).context("prismd wrote no token")?;
         Ok(Self {
+            prismd,
             dir: dir.to_owned(),
             pid: child.id(),
             child,
@@ -205,6 +206,29 @@ impl Server {
             std::thread::sleep(POLL_INTERVAL);
         }
         Ok(())
+    }
+
+    /// Stops the server and its supervisor, which would otherwise outlive it.
+    pub fn stop_with_work(&mut self) -> Result<()> {
+        self.stop()?;
+        let ended = Command::new(&self.prismd)
+            .args(["end", "--data-dir"])
+            .arg(self.dir.join("data"))
+            .env("HOME", &self.dir)
+            .env("XDG_CONFIG_HOME", self.dir.join("config"))
+            .output()?;
+        ensure!(
+            ended.status.success(),
+            "`{} end` failed: {}",
+            self.prismd.display(),
+            String::from_utf8_lossy(&ended.stderr)
+        );
+        Ok(())
+    }
+
+    /// The standard error of all the server's starts.
+    pub fn log(&self) -> String {
+        log(&self.dir)
     }
 }
 

@@ -277,9 +277,17 @@ fn postgres_is_measured_with_and_without_backups() {
 }
 
 #[test]
-fn failover_with_stored_jobs_and_agents_loses_nothing() {
+fn failover_loses_nothing() {
     let metrics = &check("failover", &["median_ms"], &[])["metrics"];
-    assert_eq!(metrics["large_state"]["lost"], 0, "{metrics}");
+    assert_eq!(metrics["lost"], 0, "{metrics}");
+}
+
+#[test]
+#[needs(bench_peers)]
+fn copied_agents_answer_from_their_saved_files() {
+    let metrics = &check("large-state", &["total_s"], &[])["metrics"];
+    assert_eq!(metrics["wake"]["answered"], 20, "{metrics}");
+    assert_eq!(metrics["failover"]["killed_agents"], 0, "{metrics}");
 }
 
 #[test]

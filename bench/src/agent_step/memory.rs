@@ -8,6 +8,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use futures::{StreamExt, TryStreamExt, stream};
+use prism_api::routes;
+use prism_client::Client;
 use serde_json::{Value, json};
 
 use super::prism::AgentNode;
@@ -90,7 +92,7 @@ async fn add_sleeper(node: &AgentNode, kind: SleeperKind, name: String) -> Resul
     match kind {
         SleeperKind::External => {
             node.create(&name, json!({"external": true})).await?;
-            crate::large_state::put_to_sleep(&node.client, &name).await
+            put_to_sleep(&node.client, &name).await
         }
         SleeperKind::Sandboxed => {
             let script = format!(
@@ -101,4 +103,19 @@ async fn add_sleeper(node: &AgentNode, kind: SleeperKind, name: String) -> Resul
             node.wait_without_process(&name, "WAITING").await
         }
     }
+}
+
+/// Starts an external agent and begins a 30-day sleep.
+async fn put_to_sleep(client: &Client, name: &str) -> Result<()> {
+    let run = client
+        .request(routes::AgentStart.at(name).any_json(&json!({})))
+        .await?;
+    let sleep = json!({"name": "month", "sleep": {"for": "30d"}, "wait": false});
+    let request = routes::AgentStep.at(name).query("fence", &run["fence"]);
+    let step = client.request(request.any_json(&sleep)).await?;
+    ensure!(
+        step["state"] == "WAITING",
+        "agent {name} is not sleeping: {step}"
+    );
+    Ok(())
 }

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::sample;
 use crate::Scale;
-use crate::release_pair::Contender;
+use crate::release_pair::ComparedServer;
 use crate::servers::bin_dir;
 use crate::stats::{percentile_ms, ratio};
 
@@ -29,10 +29,10 @@ pub(super) async fn add_metrics(metrics: &mut Value, scale: Scale) -> Result<()>
         return Ok(());
     };
     let temporary = tempfile::tempdir()?;
-    let released = Contender::start(Path::new(&programs), temporary.path().join("released"))
+    let released = ComparedServer::start(Path::new(&programs), &temporary.path().join("released"))
         .await
         .with_context(|| format!("{VARIABLE}={programs:?}"))?;
-    let current = Contender::start(&bin_dir()?, temporary.path().join("current")).await?;
+    let current = ComparedServer::start(&bin_dir()?, &temporary.path().join("current")).await?;
     let measured = measure([&released.client, &current.client], scale).await;
     let stopped = released.stop().and(current.stop());
     metrics["released"] = measured?;

@@ -33,6 +33,7 @@ pub const BENCHES: &[&str] = &[
     "pools",
     "exhaustion",
     "failover",
+    "large-state",
     "sandbox-start",
     "burst",
     // Its results do not depend on timing, and the kernel can finish its cleanup meanwhile.

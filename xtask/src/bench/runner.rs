@@ -15,11 +15,7 @@ const TIME_LIMIT: &str = "2h";
 /// The exit code of `timeout`.
 const TIMED_OUT: i32 = 124;
 /// Variables that select other binaries or sizes than the tables describe.
-const OVERRIDES: [&str; 3] = [
-    "PRISM_BIN_DIR",
-    "PRISM_BENCH_RECORDS",
-    "PRISM_BENCH_SLEEPERS",
-];
+const OVERRIDES: [&str; 2] = ["PRISM_BIN_DIR", "PRISM_BENCH_SLEEPERS"];
 
 /// A finished release build.
 pub struct BenchRunner {

@@ -55,19 +55,30 @@ impl LiveRoots {
     /// Copies the roots of distinct namespaces. Blocks, and may create an unnamed file in `spool`.
     pub fn write(
         spool: &Path,
-        namespaces: impl IntoIterator<Item = (Name, impl IntoIterator<Item = Root>)>,
+        namespaces: impl IntoIterator<Item = (Name, impl IntoIterator<Item = Root>)> + Clone,
     ) -> Result<Self, BlobError> {
-        let mut file = BufWriter::new(tempfile::spooled_tempfile_in(MEMORY_BYTES, spool));
+        let file = tempfile::spooled_tempfile_in(MEMORY_BYTES, spool);
+        // Collection must also work on a full disk, because it is what frees the space.
+        Self::write_to(file, namespaces.clone())
+            .or_else(|_| Self::write_to(SpooledTempFile::new(usize::MAX), namespaces))
+            .map_err(spool_error)
+    }
+
+    fn write_to(
+        file: SpooledTempFile,
+        namespaces: impl IntoIterator<Item = (Name, impl IntoIterator<Item = Root>)>,
+    ) -> io::Result<Self> {
+        let mut file = BufWriter::new(file);
         let (mut positions, mut end) = (BTreeMap::new(), 0);
         for (namespace, roots) in namespaces {
             let start = end;
             for root in roots {
-                file.write_all(&encode(root)).map_err(spool_error)?;
+                file.write_all(&encode(root))?;
                 end += 1;
             }
             positions.extend((start < end).then_some((namespace, start..end)));
         }
-        let file = file.into_inner().map_err(spool_error)?;
+        let file = file.into_inner()?;
         Ok(Self {
             file: Arc::new(Mutex::new(file)),
             positions,
@@ -129,4 +140,17 @@ fn spool_error(error: impl std::fmt::Display) -> BlobError {
     BlobError::Unavailable(format!(
         "the leader cannot keep the list of agent data in a temporary file: {error}"
     ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn roots_stay_in_memory_if_no_file_can_be_written() {
+        let (name, count) = (Name::derived_from("team"), MEMORY_BYTES / ROOT_BYTES + 1);
+        let roots = vec![decode(&[0; ROOT_BYTES]); count];
+        let written = LiveRoots::write(Path::new("/dev/null/spool"), [(name.clone(), roots)]);
+        assert_eq!(written.unwrap().positions(&name), 0..count);
+    }
 }

@@ -70,7 +70,7 @@ impl Control {
     /// Reads all roots of a snapshot, and releases it.
     ///
     /// # Errors
-    /// Fails if the index of cold agents cannot be read, or the temporary file cannot be written.
+    /// Fails if the index of cold agents cannot be read.
     pub async fn load_roots(&self, snapshot: RootSnapshot) -> Result<LiveRoots, BlobError> {
         let namespaces = snapshot.summaries()?.into_keys().collect();
         self.load_roots_of(snapshot, namespaces).await

@@ -38,7 +38,9 @@ pub(crate) async fn read_stored_state<T>(
     let store = data.join("store");
     let offline_store = prism_raft::open_offline(&store, number).await;
     let offline_store = offline_store.map_err(NodeError::Store)?;
-    let result = load_state(&store, &offline_store).and_then(|state| {
+    let has_state = offline_store.check_has_state().map_err(NodeError::Store);
+    let state = has_state.and_then(|()| load_state(&store, &offline_store));
+    let result = state.and_then(|state| {
         let value = read(&state);
         check_cold_reads(&state).map(|()| value)
     });

@@ -25,14 +25,14 @@ type KeyTable<'a> = redb::Table<'a, StoredBytes, StoredBytes>;
 
 /// An open database. Dropping it closes it, and deletes the file unless a table has used it.
 #[derive(Debug)]
-pub(crate) struct Database {
+pub(crate) struct RecordDatabase {
     redb: Option<redb::Database>,
     id: u64,
     pub health: Arc<DatabaseHealth>,
     pub is_kept: bool,
 }
 
-impl Database {
+impl RecordDatabase {
     pub fn create(home: &DatabaseHome) -> Result<Self, DatabaseFault> {
         let id = RandomState::new().hash_one(std::time::SystemTime::now());
         let mut database = Self::closed(home, id, false);
@@ -176,7 +176,7 @@ fn write_run(table: &mut KeyTable<'_>, run: &[DiskWrite]) -> Result<(), redb::Er
     Ok(())
 }
 
-impl Drop for Database {
+impl Drop for RecordDatabase {
     fn drop(&mut self) {
         self.health.set_in_use(false);
         let redb = std::panic::AssertUnwindSafe(self.redb.take());

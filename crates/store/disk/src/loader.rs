@@ -3,14 +3,14 @@
 use prism_store::{DatabaseStamp, HistoryLimits, Key, Revision, Table, Value};
 use prism_types::Fence;
 
-use crate::database::Database;
+use crate::database::RecordDatabase;
 use crate::{DatabaseFault, DatabaseHome};
 
 /// A table and its database, before they are in use. Dropping it deletes a new database.
 #[derive(Debug)]
 pub struct LoadedTable {
     pub(crate) table: Table,
-    pub(crate) database: Option<Database>,
+    pub(crate) database: Option<RecordDatabase>,
 }
 
 impl From<Table> for LoadedTable {
@@ -55,7 +55,7 @@ impl TableLoader {
     /// # Errors
     /// [`DatabaseFault::Damaged`] if the file is missing, corrupt, older than `stamp` or of another store.
     pub fn open_database(&mut self, stamp: DatabaseStamp) -> Result<(), DatabaseFault> {
-        let (database, view) = Database::open(&self.home, stamp)?;
+        let (database, view) = RecordDatabase::open(&self.home, stamp)?;
         self.loaded.table.enable_flushes(Some(view));
         self.loaded.database = Some(database);
         Ok(())
@@ -84,7 +84,7 @@ impl TableLoader {
         let LoadedTable { table, database } = &mut self.loaded;
         let database = match database {
             Some(database) => database,
-            None => database.insert(Database::create(&self.home)?),
+            None => database.insert(RecordDatabase::create(&self.home)?),
         };
         database.write(&table.take_disk_keys(), table.revision())
     }
@@ -96,7 +96,7 @@ impl TableLoader {
     pub fn finish(mut self) -> Result<LoadedTable, DatabaseFault> {
         if self.loaded.has_new_database() {
             self.spill()?;
-            let view = self.loaded.database.as_ref().map(Database::view);
+            let view = self.loaded.database.as_ref().map(RecordDatabase::view);
             self.loaded.table.enable_flushes(view.transpose()?);
         }
         Ok(self.loaded)

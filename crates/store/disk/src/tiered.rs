@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use prism_store::{Key, KeyOrder, KeyRange, SharedTable};
 use tokio::sync::Notify;
 
-use crate::database::Database;
+use crate::database::RecordDatabase;
 use crate::{DatabaseFault, DatabaseHome, LoadedTable};
 
 /// The longest that one commit waits for a flush. Commits slow down instead of stopping, so that
@@ -26,8 +26,8 @@ const SCRUB_PAUSE: Duration = Duration::from_millis(50);
 pub struct TieredTable {
     table: Arc<SharedTable>,
     /// Locked for the whole of a flush.
-    database: Mutex<Option<Database>>,
-    /// Set while a flush runs, and for good after a fault.
+    database: Mutex<Option<RecordDatabase>>,
+    /// Set while a flush runs, and permanently after a fault.
     is_flushing: AtomicBool,
     is_closed: AtomicBool,
     flushed: Notify,
@@ -37,7 +37,7 @@ pub struct TieredTable {
 /// The database of a table that was replaced. Dropping it keeps the file.
 #[derive(Debug)]
 #[must_use = "the file stays until it is removed"]
-pub struct RetiredDatabase(Option<Database>);
+pub struct RetiredDatabase(Option<RecordDatabase>);
 
 impl RetiredDatabase {
     /// Deletes the file.
@@ -48,7 +48,7 @@ impl RetiredDatabase {
     }
 }
 
-fn put_in_use(mut database: Database) -> Database {
+fn put_in_use(mut database: RecordDatabase) -> RecordDatabase {
     database.is_kept = true;
     database.health.set_in_use(true);
     database
@@ -142,7 +142,7 @@ impl TieredTable {
         let database = match &mut *slot {
             Some(database) => database,
             None => {
-                let created = Database::create(&self.home);
+                let created = RecordDatabase::create(&self.home);
                 let created = created.inspect_err(|fault| self.home.owner.on_fault(fault))?;
                 slot.insert(put_in_use(created))
             }

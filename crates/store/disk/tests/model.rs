@@ -16,7 +16,7 @@ const PREFIXES: [&str; 4] = ["cold/", "cold0", "events/", "jobs/"];
 const KEYS_PER_PREFIX: usize = 48;
 const KEYS: usize = PREFIXES.len() * KEYS_PER_PREFIX;
 
-type Model = BTreeMap<Key, Item>;
+type ModelTable = BTreeMap<Key, Item>;
 
 fn key(n: usize) -> Key {
     let prefix = PREFIXES[n / KEYS_PER_PREFIX % PREFIXES.len()];
@@ -24,7 +24,7 @@ fn key(n: usize) -> Key {
 }
 
 #[derive(Clone, Debug)]
-enum Step {
+enum ModelStep {
     /// Runs of keys, each with its first key, its length and the size of its values if it sets them.
     Commit(Vec<(usize, usize, Option<usize>)>),
     Flush,
@@ -35,18 +35,18 @@ enum Step {
     Restart,
 }
 
-fn steps() -> impl Strategy<Value = Vec<(Step, usize, usize)>> {
+fn steps() -> impl Strategy<Value = Vec<(ModelStep, usize, usize)>> {
     let size =
         prop_oneof![4 => Just(None), 4 => (0_usize..9).prop_map(Some), 1 => Just(Some(1500))];
     let run = (0..KEYS, prop_oneof![1_usize..3, 20_usize..50], size);
     let step = prop_oneof![
-        12 => vec(run, 0..3).prop_map(Step::Commit),
-        4 => Just(Step::Flush),
-        1 => Just(Step::Pin),
-        1 => Just(Step::Detach),
-        3 => Just(Step::Unpin),
-        1 => Just(Step::Snapshot),
-        1 => Just(Step::Restart),
+        12 => vec(run, 0..3).prop_map(ModelStep::Commit),
+        4 => Just(ModelStep::Flush),
+        1 => Just(ModelStep::Pin),
+        1 => Just(ModelStep::Detach),
+        3 => Just(ModelStep::Unpin),
+        1 => Just(ModelStep::Snapshot),
+        1 => Just(ModelStep::Restart),
     ];
     vec((step, 0..KEYS, 0..KEYS), 40..100)
 }
@@ -65,7 +65,7 @@ struct ModelRun {
     tiered: Arc<TieredTable>,
     log: Vec<Batch>,
     /// The content at each revision.
-    history: Vec<Model>,
+    history: Vec<ModelTable>,
     /// Each pin, and whether it has only the disk keys.
     pins: Vec<(SnapshotPin, bool)>,
     saved: SavedMemory,
@@ -177,16 +177,16 @@ impl ModelRun {
         assert_page(&page, self.history[at.0 as usize].values(), KEYS);
     }
 
-    fn run(&mut self, step: &Step) {
+    fn run(&mut self, step: &ModelStep) {
         let pin = || self.tiered.table().pin();
         match step {
-            Step::Commit(runs) => self.commit(runs),
-            Step::Flush => _ = self.tiered.flush().unwrap(),
-            Step::Pin => self.pins.push((pin(), false)),
-            Step::Detach => self.pins.push((pin().detach_disk_keys().unwrap(), true)),
-            Step::Unpin => _ = self.pins.pop(),
-            Step::Snapshot => self.snapshot(),
-            Step::Restart => self.restart(),
+            ModelStep::Commit(runs) => self.commit(runs),
+            ModelStep::Flush => _ = self.tiered.flush().unwrap(),
+            ModelStep::Pin => self.pins.push((pin(), false)),
+            ModelStep::Detach => self.pins.push((pin().detach_disk_keys().unwrap(), true)),
+            ModelStep::Unpin => _ = self.pins.pop(),
+            ModelStep::Snapshot => self.snapshot(),
+            ModelStep::Restart => self.restart(),
         }
     }
 }
@@ -201,7 +201,7 @@ proptest! {
             place,
             window,
             log: Vec::new(),
-            history: vec![Model::new()],
+            history: vec![ModelTable::new()],
             pins: Vec::new(),
             saved: SavedMemory::default(),
         };

@@ -19,7 +19,7 @@ use tokio::sync::watch;
 use crate::RaftStore;
 use crate::peers::{Progress, RaftStatus, Server};
 use crate::raft::{Raft, Types};
-use crate::rebuild::Rebuild;
+use crate::rebuild::RebuildProgress;
 
 /// Timeout of a membership change. A change that times out may still take effect.
 const MEMBERSHIP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -96,7 +96,7 @@ pub(crate) fn is_only_server(raft: &Raft, me: u64) -> bool {
 pub(crate) fn watch_status(
     raft: &Raft,
     leader_contact: Arc<LeaderContact>,
-    rebuild: Arc<Rebuild>,
+    rebuild: Arc<RebuildProgress>,
 ) -> (
     watch::Receiver<RaftStatus>,
     impl Future<Output = ()> + Send + 'static,

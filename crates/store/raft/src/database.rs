@@ -52,7 +52,7 @@ impl DatabaseHooks {
 impl DatabaseOwner for DatabaseHooks {
     fn on_fault(&self, fault: &DatabaseFault) {
         match fault {
-            // An interrupted flush loses nothing, and the next start meets any other fault again.
+            // An interrupted flush loses nothing, and the next start finds any other fault again.
             _ if self.disk.space.is_closed() => {}
             DatabaseFault::Closed => {}
             DatabaseFault::Unwritable { path, source } => fatal("write", path, source),

@@ -2,13 +2,14 @@
 //! becomes committed; entries that it never received are lost.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow;
 use std::path::Path;
 use std::time::SystemTime;
 
 use openraft::storage::{RaftLogStorage, RaftLogStorageExt};
 use openraft::vote::RaftLeaderId;
 use openraft::{BasicNode, EntryPayload, RaftLogReader};
-use prism_store::{Batch, BoxFuture, Item, KeyRange, SnapshotPin, StoreError};
+use prism_store::{Batch, BoxFuture, Item, KeyOrder, KeyRange, SnapshotPin, StoreError};
 use prism_types::Fence;
 
 use crate::command::{Command, Proposal, Write};
@@ -51,7 +52,7 @@ pub fn open_offline(dir: &Path, server: u64) -> BoxFuture<'_, Result<OfflineStor
         }
         let mut config = Config::new(dir);
         config.server = server;
-        // The read that meets damage returns it.
+        // The read that finds damage returns it.
         config.on_damage = |_| {};
         let config = config.fit_to_disk();
         let read_config = config.clone();
@@ -201,17 +202,44 @@ impl OfflineStore {
         }
     }
 
+    /// Checks that the store has its state, and is not waiting for other servers to send it again.
+    ///
+    /// # Errors
+    /// Fails during a rebuild, when the empty state says nothing about the cluster.
+    pub fn check_has_state(&self) -> Result<(), OpenError> {
+        let why = "this server has dropped its damaged state, and only another server has it";
+        match self.opened.rebuild.is_active() {
+            true => Err(consensus_error(&self.path, &why)),
+            false => Ok(()),
+        }
+    }
+
+    /// Reads the whole database, because no other server can repair it after a recovery.
+    fn verify(&self) -> BoxFuture<'static, Result<(), OpenError>> {
+        let (has_state, path) = (self.check_has_state(), self.path.clone());
+        let disk = self.opened.machine.table.disk();
+        Box::pin(async move {
+            has_state?;
+            let Some(disk) = disk else { return Ok(()) };
+            let scanned = prism_spawn::blocking(move || {
+                let (all, order) = (KeyRange::all(), KeyOrder::Ascending);
+                disk.scan(&all, order, &mut |_, _, _| ControlFlow::Continue(()))
+            });
+            let scanned = scanned.await.map_err(|e| consensus_error(&path, &e))?;
+            scanned
+                .map_err(|e| consensus_error(&path, &format!("{e}; recover from another server")))
+        })
+    }
+
     /// Makes this server the only voter in a new term, and commits `batch`, which records the
     /// recovery in the cluster state. Both are appended in one write, so recovery can be repeated
     /// after a crash. Unlocks the directory afterwards.
     ///
     /// # Errors
-    /// Fails if the log cannot be written. A disk failure exits the process.
+    /// Fails if the database is damaged or the log cannot be written. A disk failure exits the process.
     pub fn recover(mut self, batch: Batch) -> BoxFuture<'static, Result<(), OpenError>> {
         Box::pin(async move {
-            if self.opened.rebuild.is_active() {
-                let why = "this server has dropped its damaged state; recover from another server";
-                let error = consensus_error(&self.path, &why);
+            if let Err(error) = self.verify().await {
                 self.close().await;
                 return Err(error);
             }

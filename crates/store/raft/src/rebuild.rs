@@ -1,13 +1,13 @@
 //! Empties a server whose database is damaged, so that the leader sends it the state again.
 //!
-//! The server keeps its vote. It gives up its log, so it also records where that log ended. Until
+//! The server keeps its vote. It discards its log, so it also records where that log ended. Until
 //! it has applied that much again, it starts no election and votes for no candidate with an older
 //! log. The old files stay in `damaged/` until then.
 
 use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 
 use openraft::vote::RaftLeaderId;
 use parking_lot::Mutex;
@@ -78,7 +78,7 @@ impl RebuildTarget {
     }
 }
 
-/// Commits to a rebuild, which [`Rebuild::open`] carries out. The log must be stopped.
+/// Commits to a rebuild, which [`RebuildProgress::open`] performs. The log must be stopped.
 pub(crate) fn start(disk: &Disk, last: LogId, membership: &Membership) -> Result<(), OpenError> {
     let voters = membership.membership().get_joint_config();
     let is_required = !matches!(&voters[..], [only] if only.len() == 2);
@@ -123,12 +123,13 @@ fn empty_store(disk: &Disk, home: &DatabaseHome) -> Result<(), OpenError> {
 
 /// The progress of this server's rebuild, if it has one.
 #[derive(Debug)]
-pub(crate) struct Rebuild {
+pub(crate) struct RebuildProgress {
     aside: PathBuf,
     target: Mutex<Option<RebuildTarget>>,
+    refusal_logged: Once,
 }
 
-impl Rebuild {
+impl RebuildProgress {
     pub fn open(disk: &Disk, home: &DatabaseHome) -> Result<Arc<Self>, OpenError> {
         if disk.path(TARGET_FILE).exists() {
             empty_store(disk, home)?;
@@ -138,8 +139,11 @@ impl Rebuild {
         if target.is_none() {
             unless_missing(fs::remove_dir_all(&aside)).map_err(OpenError::io("remove", &aside))?;
         }
-        let target = Mutex::new(target);
-        Ok(Arc::new(Self { aside, target }))
+        Ok(Arc::new(Self {
+            aside,
+            target: Mutex::new(target),
+            refusal_logged: Once::new(),
+        }))
     }
 
     pub fn is_active(&self) -> bool {
@@ -151,6 +155,18 @@ impl Rebuild {
     pub fn required_entry(&self) -> Option<LogId> {
         let target = *self.target.lock();
         target.filter(|it| it.is_required).map(|it| it.last)
+    }
+
+    /// Logs once why a candidate whose log ends at `last` gets no vote, if this rebuild is the reason.
+    pub fn explain_refusal(&self, last: Option<LogId>) {
+        if let Some(required) = self.required_entry().filter(|it| last < Some(*it)) {
+            self.refusal_logged.call_once(|| {
+                tracing::warn!(
+                    "this server is rebuilding its store, and votes only for a server that has log entry {}; if the cluster has no leader, start the servers that are down",
+                    required.index
+                );
+            });
+        }
     }
 
     /// Ends the rebuild once this server has caught up.

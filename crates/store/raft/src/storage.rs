@@ -9,7 +9,7 @@ use crate::database::DatabaseHooks;
 use crate::disk::{self, DirLock, Disk, SNAPSHOT_FILE};
 use crate::log::{self, Log};
 use crate::machine::StateMachine;
-use crate::rebuild::{self, Rebuild};
+use crate::rebuild::{self, RebuildProgress};
 use crate::revert_guard::TermStarts;
 use crate::snapshot::{self, OpenSnapshot, Snapshots};
 use crate::{Config, OpenError};
@@ -18,7 +18,7 @@ use crate::{Config, OpenError};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum OpenMode {
     Serve,
-    /// Neither converts nor rebuilds the store, so that an earlier version can still start on it.
+    /// Neither converts the store nor starts a rebuild, so that an earlier version can still start on it.
     Inspect,
 }
 
@@ -30,7 +30,7 @@ pub struct OpenedStorage {
     pub log: Log,
     #[doc(hidden)]
     pub machine: StateMachine,
-    pub(crate) rebuild: Arc<Rebuild>,
+    pub(crate) rebuild: Arc<RebuildProgress>,
     /// Whether the database was made from the snapshot, and no snapshot names it.
     pub(crate) has_temporary_database: bool,
 }
@@ -115,7 +115,7 @@ impl StorageLoader<'_> {
 
     fn load(&self) -> Result<OpenedStorage, OpenError> {
         let Self { config, disk, .. } = self;
-        let rebuild = Rebuild::open(disk, &self.home)?;
+        let rebuild = RebuildProgress::open(disk, &self.home)?;
         let mut snapshot = OpenSnapshot::open(&disk.path(SNAPSHOT_FILE))?;
         let unnamed = self.home.databases();
         let loaded = self.load_table(snapshot.as_mut())?;
@@ -123,7 +123,7 @@ impl StorageLoader<'_> {
         let last = head.and_then(|head| head.last);
         let log = log::recover(config, disk, last)?;
         self.hooks.set_log(&log);
-        // The snapshot and the log are intact, so they have all that another database could have.
+        // The snapshot and the log are intact, so no other database in the directory is needed.
         let named = snapshot.as_ref().and_then(|it| it.database);
         self.home.remove_listed(unnamed, named)?;
         let mut has_temporary_database = loaded.has_new_database();

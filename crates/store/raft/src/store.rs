@@ -25,7 +25,7 @@ use crate::network::Network;
 use crate::peers::{PeerStream, RaftStatus};
 use crate::queue::{self, Job};
 use crate::raft::{self, Raft};
-use crate::rebuild::Rebuild;
+use crate::rebuild::RebuildProgress;
 use crate::revert_guard::RevertGuard;
 use crate::snapshot::{Snapshots, snapshot_loop};
 use crate::storage::OpenedStorage;
@@ -43,7 +43,7 @@ pub struct RaftStore {
     network: Network,
     log: Log,
     snapshots: Arc<Snapshots>,
-    rebuild: Arc<Rebuild>,
+    rebuild: Arc<RebuildProgress>,
     lock: Arc<DirLock>,
     raft_status: watch::Receiver<RaftStatus>,
     background_tasks: [JoinHandle<()>; 4],
@@ -153,7 +153,7 @@ async fn start_raft(
     network: Network,
     log: Log,
     machine: StateMachine,
-    rebuild: &Rebuild,
+    rebuild: &RebuildProgress,
 ) -> Result<Raft, String> {
     let server = config.server;
     let text = |error: &dyn ToString| error.to_string();

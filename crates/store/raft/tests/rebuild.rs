@@ -1,7 +1,7 @@
 //! Tests that servers receive a database from the leader: new ones, and those with a damaged one.
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use openraft::impls::Vote;
@@ -101,12 +101,8 @@ async fn the_leader_of_two_servers_is_rebuilt_from_the_other() {
     servers.stop_all().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn damage_that_a_running_server_finds_is_repaired_by_its_next_start() {
-    let (servers, stores, expected) = filled_cluster(3).await;
-    servers.stop(3).await;
-    let dir = dir_of(&servers, 3);
-    let file = database(&dir).unwrap();
+fn damage_one_value(dir: &Path) {
+    let file = database(dir).unwrap();
     let mut bytes = fs::read(&file).unwrap();
     let copies = bytes
         .windows(1000)
@@ -116,6 +112,25 @@ async fn damage_that_a_running_server_finds_is_repaired_by_its_next_start() {
         bytes[offset] ^= 1;
     }
     fs::write(&file, bytes).unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_server_with_a_damaged_database_is_not_recovered() {
+    let (servers, _, _) = filled_cluster(3).await;
+    servers.stop_all().await;
+    let dir = dir_of(&servers, 3);
+    damage_one_value(&dir);
+    let stopped = open_offline(&dir, 3).await.unwrap();
+    let refusal = stopped.recover(Batch::new()).await.unwrap_err();
+    assert!(refusal.to_string().contains("is damaged"), "{refusal}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn damage_that_a_running_server_finds_is_repaired_by_its_next_start() {
+    let (servers, stores, expected) = filled_cluster(3).await;
+    servers.stop(3).await;
+    let dir = dir_of(&servers, 3);
+    damage_one_value(&dir);
     let damaged = servers.start(3).await;
     wait_until("the scrub", || dir.join("damage").exists()).await;
     assert!(damaged.get(b"cold/00042", None).await.is_err());
@@ -163,5 +178,6 @@ async fn an_emptied_founder_neither_starts_a_cluster_nor_recovers_one() {
     assert!(emptied.is_rebuilding() && !emptied.status().leader);
     servers.stop(1).await;
     let stopped = open_offline(&dir_of(&servers, 1), 1).await.unwrap();
+    assert!(stopped.check_has_state().is_err());
     assert!(stopped.recover(Batch::new()).await.is_err());
 }

@@ -82,7 +82,7 @@ pub trait DiskView: Send + Sync + Debug {
 /// A database and the revision that it holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct DatabaseStamp {
-    /// A random number that the database keeps for life.
+    /// A random number that identifies the database and never changes.
     pub id: u64,
     /// The revision.
     pub revision: Revision,

@@ -33,7 +33,7 @@ pub struct StoreDamage {
 }
 
 impl StoreDamage {
-    /// Prints the damage and the way out, and exits the process.
+    /// Prints the damage and how to recover, and exits the process.
     pub fn exit(&self) -> ! {
         let next = match self.can_rebuild {
             true => "start this server again, which rebuilds its store from the other servers",

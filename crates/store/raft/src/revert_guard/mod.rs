@@ -30,7 +30,7 @@ use crate::messages::Candidacy;
 use crate::network::Network;
 use crate::peers::RaftStatus;
 use crate::raft::{LogId, Types, Vote};
-use crate::rebuild::Rebuild;
+use crate::rebuild::RebuildProgress;
 
 #[derive(Debug)]
 pub(crate) struct RevertGuard {
@@ -38,7 +38,7 @@ pub(crate) struct RevertGuard {
     floor: CommitFloor,
     survey: PeerSurvey,
     term_starts: Arc<TermStarts>,
-    rebuild: Arc<Rebuild>,
+    rebuild: Arc<RebuildProgress>,
     /// Whether the floor covers everything that was committed before this process started.
     is_floor_current: AtomicBool,
     /// Whether a leader has replaced an entry that this server has committed.
@@ -50,7 +50,7 @@ impl RevertGuard {
         config: &Config,
         log: Log,
         term_starts: Arc<TermStarts>,
-        rebuild: Arc<Rebuild>,
+        rebuild: Arc<RebuildProgress>,
     ) -> Self {
         Self {
             log,
@@ -100,6 +100,7 @@ impl RevertGuard {
         candidate: &Candidacy,
         network: &Network,
     ) -> Option<LogId> {
+        self.rebuild.explain_refusal(candidate.last_log_id);
         let mut required = self.floor.get().max(self.rebuild.required_entry());
         // A survey must not wait for the survey of the server that it asks.
         if !self.is_floor_current.load(Relaxed) && !peer_survey::is_question(candidate) {

@@ -22,7 +22,7 @@ const FILE_HEADER: usize = 12;
 
 /// One block of the file. The order of the variants is part of the format.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) enum Block {
+pub(super) enum SnapshotBlock {
     Head(SnapshotHeader),
     Items(Vec<Item>),
     End {
@@ -67,14 +67,14 @@ impl<'a> BlockWriter<'a> {
         sink.write_all(MAGIC)?;
         sink.write_all(&version.to_le_bytes())?;
         let mut blocks = Self { sink, items: 0 };
-        blocks.write(&Block::Head(head.clone()))?;
+        blocks.write(&SnapshotBlock::Head(head.clone()))?;
         if let Some(stamp) = database {
-            blocks.write(&Block::Database(stamp))?;
+            blocks.write(&SnapshotBlock::Database(stamp))?;
         }
         Ok(blocks)
     }
 
-    pub fn write(&mut self, block: &Block) -> io::Result<()> {
+    pub fn write(&mut self, block: &SnapshotBlock) -> io::Result<()> {
         self.items += block.items();
         let body = postcard::to_vec(block).map_err(io::Error::other)?;
         let len = u64::try_from(body.len()).map_err(io::Error::other)?;
@@ -87,12 +87,12 @@ impl<'a> BlockWriter<'a> {
     }
 
     pub fn finish(mut self) -> io::Result<()> {
-        self.write(&Block::End { items: self.items })?;
+        self.write(&SnapshotBlock::End { items: self.items })?;
         self.sink.flush()
     }
 }
 
-impl Block {
+impl SnapshotBlock {
     pub fn items(&self) -> u64 {
         match self {
             Self::Items(items) => items.len() as u64,
@@ -123,14 +123,14 @@ impl BlockReader {
             offset: 0,
         };
         let version = blocks.version()?;
-        let Block::Head(head) = blocks.block()? else {
+        let SnapshotBlock::Head(head) = blocks.block()? else {
             return Err(blocks.corrupt("its first block is not a header"));
         };
         if version == VERSION_COMPLETE {
             return Ok((blocks, head, None));
         }
         match blocks.block()? {
-            Block::Database(stamp) => Ok((blocks, head, Some(stamp))),
+            SnapshotBlock::Database(stamp) => Ok((blocks, head, Some(stamp))),
             _ => Err(blocks.corrupt("it does not name its database")),
         }
     }
@@ -174,7 +174,7 @@ impl BlockReader {
         }
     }
 
-    pub fn block(&mut self) -> Result<Block, OpenError> {
+    pub fn block(&mut self) -> Result<SnapshotBlock, OpenError> {
         let head = self.bytes(12)?;
         let (len, crc) = head.split_at(8);
         let mut hasher = crc32fast::Hasher::new();

@@ -7,7 +7,7 @@ use std::path::Path;
 use prism_store::{DatabaseStamp, HistoryLimits};
 use prism_store_disk::{DatabaseHome, LoadedTable, TableLoader};
 
-use super::format::{Block, BlockReader, SnapshotHeader};
+use super::format::{BlockReader, SnapshotBlock, SnapshotHeader};
 use crate::OpenError;
 
 /// A snapshot whose header has been read.
@@ -53,17 +53,17 @@ impl OpenSnapshot {
             let block = self.blocks.block()?;
             count += block.items();
             match block {
-                Block::Items(items) => {
+                SnapshotBlock::Items(items) => {
                     for item in items {
                         loader.load(item.key, Some(item.value), item.revision)?;
                     }
                 }
-                Block::Removed(keys) if self.database.is_some() => {
+                SnapshotBlock::Removed(keys) if self.database.is_some() => {
                     for (key, revision) in keys {
                         loader.load(key, None, revision)?;
                     }
                 }
-                Block::End { items } if items == count && self.blocks.is_at_end() => break,
+                SnapshotBlock::End { items } if items == count && self.blocks.is_at_end() => break,
                 _ => {
                     return Err(self
                         .blocks

@@ -82,8 +82,8 @@ impl Snapshots {
         self.has_started.store(true, Ordering::Release);
     }
 
-    /// While Raft starts, the snapshot on disk, which tells it how much of the log it may purge.
-    /// Afterwards the `applied` state, because the database has moved on since that snapshot.
+    /// Returns the snapshot on disk while Raft starts, which tells it how much of the log it may purge.
+    /// Afterwards it returns the `applied` state, because the database has moved on since that snapshot.
     pub(crate) fn current(&self, applied: impl FnOnce() -> PinnedState) -> Option<Snapshot> {
         let on_disk = self.meta()?;
         if !self.has_started.load(Ordering::Acquire) {

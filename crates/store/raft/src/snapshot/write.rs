@@ -6,7 +6,7 @@ use prism_spawn::BlockingTask;
 use prism_store::{DiskWrite, Item, KeyRange, SnapshotPin, Value};
 use tokio::sync::mpsc;
 
-use super::format::{Block, BlockWriter, SnapshotHeader};
+use super::format::{BlockWriter, SnapshotBlock, SnapshotHeader};
 use crate::raft::{LogId, Membership};
 
 /// A block ends at this many items, or once its values have reached this many bytes.
@@ -41,12 +41,12 @@ impl PinnedState {
         for writes in unflushed.chunks(BLOCK_ITEMS) {
             let items = Vec::from_iter(writes.iter().filter_map(to_item));
             if !items.is_empty() {
-                blocks.write(&Block::Items(items))?;
+                blocks.write(&SnapshotBlock::Items(items))?;
             }
             let removed = writes.iter().filter(|it| it.value().is_none());
             let removed = Vec::from_iter(removed.map(|it| (it.key().into(), it.revision())));
             if database.is_some() && !removed.is_empty() {
-                blocks.write(&Block::Removed(removed))?;
+                blocks.write(&SnapshotBlock::Removed(removed))?;
             }
         }
         blocks.finish()
@@ -93,7 +93,7 @@ fn write_ranges(
             let last = page.items.last().filter(|_| page.more);
             rest = last.map(|last| range.after(&last.key));
             if !page.items.is_empty() {
-                blocks.write(&Block::Items(page.items))?;
+                blocks.write(&SnapshotBlock::Items(page.items))?;
             }
         }
     }

@@ -13,11 +13,11 @@ use s2; feed follow=false > one; same "$(text one)" '[start]né,'
 
 power_off s1; release write; waits_in author hear
 soon feed follow=false "$(last_id one)"
-use s3; feed follow=false "$(last_id one)" > two; same "$(text two)" ' the endcompleted'
+use s3; feed follow=false "$(last_id one)" > two; same "$(text two)" ' the endcompletedunknownunknown'
 
 # The journal moves into blobs after 30 seconds. Reading it starts no process.
 soon grep -r 'result of write' s2/data/worker/agent-data
 feed follow=true "$(last_id one)" > three & follower=$!
 soon grep WAITING three; agent token author --revoke; wait $follower
-same "$(text three)" ' the endcompleted[unauthenticated]'
+same "$(text three)" ' the endcompletedunknownunknown[unauthenticated]'
 has author '[state, fence]' '["WAITING",1]'

@@ -61,7 +61,7 @@ use prism_types::nearest;
 use serde_json::{Value, json};
 
 const USAGE: &str = "usage: prism-bench NAME [--quick] [--json] [--allow-unoptimised], or prism-bench --list\n\
-    large-state also takes --records=N (1000000), --samples=N (500) and --woken=N (10000)";
+    large-state also takes --records=N (1000000), --samples=N (10000) and --woken=N (10000)";
 const NOT_OPTIMISED: &str = "not every program is a release build; run `cargo xtask bench`, \
     with PRISM_BIN_DIR unset or set to a directory named release";
 

@@ -11,7 +11,7 @@ use prism_client::Client;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::{Population, copies, samples};
+use super::{StateSize, copies, samples};
 use crate::failover::{leader, wait_until_healthy};
 use crate::procs::{STARTUP_TRIM_WAIT, anonymous_kib};
 use crate::servers::{PROCESS_TIMEOUT, START_TIMEOUT, Server};
@@ -22,14 +22,14 @@ pub const NODE_NAMES: [&str; 3] = ["s1", "s2", "s3"];
 
 /// Running servers. Dropping it stops them with all their work, and deletes their data.
 pub struct LargeCluster {
-    pub population: Population,
+    pub population: StateSize,
     pub servers: Vec<Server>,
     root: TempDir,
 }
 
 impl LargeCluster {
     /// Also returns the cluster's size, and the time that each step took.
-    pub async fn build(population: Population) -> Result<(Self, Value)> {
+    pub async fn build(population: StateSize) -> Result<(Self, Value)> {
         let root = tempfile::tempdir()?;
         let first = Server::bootstrap(&root.path().join(NODE_NAMES[0])).await?;
         let mut cluster = Self {

@@ -20,7 +20,7 @@ use prism_types::{
     AgentId, ExitStatus, Id, JobId, JobState, NodeId, RunReport, StopCause, TaskRef, TimeMs,
 };
 
-use super::Population;
+use super::StateSize;
 use super::samples::JOB_SAMPLES;
 use super::stopped_store::StoppedStore;
 
@@ -32,7 +32,7 @@ const PROGRESS_EVERY: u64 = 50_000;
 
 /// The records of the samples.
 struct SampleRecords {
-    population: Population,
+    population: StateSize,
     /// Each job's spec and exit status.
     jobs: Vec<(Arc<JobSpec>, ExitStatus)>,
     /// Each agent, with the step that it waits in.
@@ -41,7 +41,7 @@ struct SampleRecords {
     node: NodeId,
 }
 
-pub async fn add(data: &Path, population: Population) -> Result<()> {
+pub async fn add(data: &Path, population: StateSize) -> Result<()> {
     let began = Instant::now();
     let mut store = StoppedStore::open(data, wall_time()?).await?;
     let samples = SampleRecords::read(&store.state, population)?;
@@ -73,7 +73,7 @@ fn new_id(now: TimeMs, kind: u128, number: u64) -> Id {
 }
 
 impl SampleRecords {
-    fn read(state: &State, population: Population) -> Result<Self> {
+    fn read(state: &State, population: StateSize) -> Result<Self> {
         let jobs = state.jobs().skip(1).map(|job| {
             let code = (job.record().state != JobState::Completed).into();
             (Arc::clone(job.spec()), ExitStatus::Code(code))
@@ -154,7 +154,7 @@ impl SampleRecords {
             let id = AgentId(new_id(now, 2, number));
             changes.push(put(Record::Agent(Arc::new(AgentRecord {
                 id,
-                name: Population::agent_name(number).parse()?,
+                name: StateSize::agent_name(number).parse()?,
                 created: now,
                 updated: now,
                 ..AgentRecord::clone(agent)

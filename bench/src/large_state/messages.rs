@@ -8,7 +8,7 @@ use prism_api::routes;
 use prism_client::Client;
 use serde_json::{Value, json};
 
-use super::Population;
+use super::StateSize;
 use super::cluster::LargeCluster;
 use crate::stats::{per_s, percentile_ms, round};
 
@@ -30,7 +30,7 @@ pub async fn compare_latency(cluster: &LargeCluster) -> Result<Value> {
     let (mut cold, mut resident) = (Vec::new(), Vec::new());
     for number in population.spread(LATENCY_SAMPLES.min(population.records / 2)) {
         // The agents that `wake` selects must stay cold.
-        cold.push(time_message(&client, &Population::agent_name(number + 1)).await?);
+        cold.push(time_message(&client, &StateSize::agent_name(number + 1)).await?);
         resident.push(time_message(&client, RESIDENT_AGENT).await?);
     }
     let mut figures = json!({"samples": cold.len()});
@@ -58,7 +58,7 @@ pub async fn wake(cluster: &LargeCluster, count: u64) -> Result<Value> {
     let began = Instant::now();
     let calls: Vec<(u64, String)> = stream::iter(population.spread(count))
         .map(|number| async move {
-            let call = send_call(client, &Population::agent_name(number)).await?;
+            let call = send_call(client, &StateSize::agent_name(number)).await?;
             anyhow::Ok((number, call))
         })
         .buffer_unordered(CALLS_AT_ONCE)
@@ -68,9 +68,9 @@ pub async fn wake(cluster: &LargeCluster, count: u64) -> Result<Value> {
     eprintln!("{count} calls acknowledged after {sent_s} s");
     let mut answers = stream::iter(calls)
         .map(|(number, call)| async move {
-            let name = Population::agent_name(number);
+            let name = StateSize::agent_name(number);
             let answer = wait_for_answer(client, &name, &call, began + WAKE_TIMEOUT).await?;
-            let writer = Population::agent_name(population.sample_of(number));
+            let writer = StateSize::agent_name(population.sample_of(number));
             ensure!(
                 answer["notes"] == format!("{writer} in run 1") && answer["fence"] != 1,
                 "agent {name} did not start from the file that {writer} saved: {answer}"

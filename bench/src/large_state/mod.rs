@@ -14,7 +14,7 @@ mod takeover;
 
 use std::time::Instant;
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, anyhow, ensure};
 use serde_json::{Value, json};
 
 use crate::Scale;
@@ -23,17 +23,19 @@ use cluster::LargeCluster;
 
 /// The full cluster has this many times the records of the one that it is compared with.
 const GROWTH: u64 = 10;
+/// The samples of the smaller cluster. More would only make the run longer.
+const SMALL_SAMPLES_MAX: u64 = 500;
 
 /// The size of a cluster's state.
 #[derive(Clone, Copy, Debug)]
-struct Population {
+struct StateSize {
     /// The number of agents, and also of jobs.
     records: u64,
     /// The agents that really ran. Every other agent shares the saved directory of one of them.
     samples: u64,
 }
 
-impl Population {
+impl StateSize {
     fn agent_name(number: u64) -> String {
         format!("user-{number:07}")
     }
@@ -74,16 +76,18 @@ impl PhaseReport {
 
 pub fn run(scale: Scale) -> Result<Value> {
     let records = scale.records.unwrap_or(scale.pick(1_000_000, 400));
-    let samples = scale.samples.unwrap_or(scale.pick(500, 4));
+    let samples = scale.samples.unwrap_or(scale.pick(10_000, 4).min(records));
     let woken = scale.woken.unwrap_or(scale.pick(10_000, 20));
     ensure!(
         records >= 100 && (1..=records).contains(&samples) && (1..=records).contains(&woken),
         "--records must be at least 100, and --samples and --woken between 1 and --records"
     );
-    let full = Population { records, samples };
-    let small = Population {
+    let full = StateSize { records, samples };
+    let small = StateSize {
         records: records / GROWTH,
-        samples: samples.div_ceil(GROWTH).min(records / GROWTH),
+        samples: (samples.div_ceil(GROWTH))
+            .min(SMALL_SAMPLES_MAX)
+            .min(records / GROWTH),
     };
     let mut report = PhaseReport {
         began: Instant::now(),
@@ -112,7 +116,7 @@ pub fn run(scale: Scale) -> Result<Value> {
 }
 
 /// Measures memory after the same requests as in the full cluster.
-async fn measure_small(population: Population) -> Result<Value> {
+async fn measure_small(population: StateSize) -> Result<Value> {
     let (cluster, mut figures) = LargeCluster::build(population).await?;
     let disk = figures["all_servers_disk_mib"].as_u64().unwrap_or(0);
     eprintln!("the full cluster needs up to {} MiB of disk", disk * GROWTH);
@@ -133,6 +137,10 @@ async fn measure_full(cluster: &mut LargeCluster, woken: u64, report: &mut Phase
     });
     report.record("memory", memory);
     report.record("failover", takeover::measure(cluster).await);
+    if let Some(killed @ 1..) = report.metrics["failover"]["killed_agents"].as_u64() {
+        let error = anyhow!("a failover killed {killed} running agents");
+        report.record("failover", Err(error));
+    }
     report.record("wake", messages::wake(cluster, woken).await);
     report.record("memory_after_wake", cluster.memory().await);
 }

@@ -8,7 +8,7 @@ use prism_api::routes;
 use prism_client::Client;
 use serde_json::{Value, json};
 
-use super::Population;
+use super::StateSize;
 use crate::servers::PROCESS_TIMEOUT;
 
 /// Jobs that run. The first has a label that no other job has, and is not copied. The second fails.
@@ -17,7 +17,7 @@ const TEAMS: u64 = 4;
 const CONCURRENCY: usize = 16;
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-pub async fn create(client: &Client, population: Population) -> Result<()> {
+pub async fn create(client: &Client, population: StateSize) -> Result<()> {
     let unlimited = json!({"keep_jobs": "none", "keep_size": "none"});
     let retention = routes::NamespaceRetention.at("default");
     client.request(retention.any_json(&unlimited)).await?;
@@ -63,7 +63,7 @@ pub fn agent_spec(name: &str, idle_after: &str) -> Value {
 }
 
 async fn run_until_asleep(client: &Client, number: u64) -> Result<()> {
-    let name = Population::agent_name(number);
+    let name = StateSize::agent_name(number);
     let mut spec = agent_spec(&name, "100ms");
     spec["labels"] = json!({"team": team(number)});
     client

@@ -12,6 +12,7 @@ mod action;
 mod agent;
 mod archive;
 mod attention;
+mod backlog;
 mod capacity;
 mod change;
 mod cold;
@@ -42,11 +43,14 @@ pub use agent::{AgentRecord, AgentRun, ChildEntry, JobWant, ProcessWant, RecordC
 pub use archive::JournalArchive;
 pub use attention::NamespaceAttention;
 pub use change::{AgentChange, Record, RecordKey, STORE_PREFIX};
-pub use cold::{AgentClass, COLD_PREFIX, COLD_RECORD_PREFIX, ColdAgent, ColdBlobs};
+pub use cold::{
+    AgentClass, AgentSource, COLD_AGENT_KEYS_PREFIX, COLD_RECORD_PREFIX, ColdAgent, ColdBlobs,
+    NamedAgent, merge_agents,
+};
 pub use command::{
     AgentCommand, CommandReply, Decision, NewAgent, Resolution, Resume, RunEnd, Upgrade,
 };
-pub use decide::decide;
+pub use decide::{check_warming, decide};
 pub use files::{AgentFiles, FileReport};
 pub use name::Text;
 pub use pack::{PackingRound, ResultPack};

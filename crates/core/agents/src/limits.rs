@@ -48,9 +48,18 @@ pub const KEYS_MAX: usize = 100_000;
 /// Estimated bytes of a namespace's records in memory. Cold agents do not count.
 pub const NAMESPACE_BYTES_MAX: u64 = 512 << 20;
 /// Estimated bytes of an agent's records above which the agent stays in memory.
-pub const COLD_BYTES_MAX: u64 = 64 << 10;
+pub const COLD_AGENT_BYTES_MAX: u64 = 64 << 10;
 /// Estimated bytes of warmed agents after which a command leaves further work to the next tick.
 pub const BATCH_WARMED_BYTES: u64 = 4 << 20;
+/// Bytes that a command which warms records may commit. With the rest of a round, they stay below the
+/// store's limit.
+pub const WARMING_BYTES_MAX: u64 = 96 << 20;
+/// Agents of a namespace that wait for a process, at which its broadcasts and cold timers wait too.
+pub const BACKLOG_MAX: usize = 10_000;
+/// Estimated bytes of a namespace's records in memory from which [`BACKLOG_MIN`] applies instead.
+pub const BACKLOG_BYTES: u64 = NAMESPACE_BYTES_MAX / 2;
+/// A shorter backlog holds nothing, because the memory of the other agents may never be freed.
+pub const BACKLOG_MIN: usize = 500;
 /// Key writes plus messages in one `finish` call.
 pub const FINISH_WRITES_MAX: usize = 32;
 /// Bytes in a prompt, comment or error message. Error messages are truncated.

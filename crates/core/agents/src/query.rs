@@ -199,8 +199,12 @@ impl AgentTable {
     pub fn next_timer(&self) -> Option<TimeMs> {
         let schedule = self.types.due.first().map(|(at, _)| *at);
         let deadline = self.deadlines.first().map(|(at, _)| *at);
-        let cold = self.cold.earliest_deadline();
-        deadline.into_iter().chain(schedule).chain(cold).min()
+        let broadcast = self.ready_broadcasts().next().map(|_| TimeMs(0));
+        let cold = self.cold_deadline_indexes().map(|it| it.0).min();
+        [schedule, deadline, broadcast, cold]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     /// Visits every blob that a resident record names, with its namespace. A blob may be visited twice.

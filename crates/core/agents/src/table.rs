@@ -71,6 +71,8 @@ pub struct AgentTable {
     pub(crate) subjects: BTreeSet<(AgentId, Text, u64)>,
     /// Subscribers by namespace and topic.
     pub(crate) subscribers: BTreeSet<(Name, Text, AgentId)>,
+    /// The types whose schedule has yet to reach all their agents.
+    pub(crate) broadcasting: BTreeSet<AgentId>,
     /// Records by the time at which a tick must next process them.
     pub(crate) deadlines: BTreeSet<(TimeMs, RecordKey)>,
 }
@@ -82,6 +84,8 @@ pub(crate) struct NamespaceEntry {
     /// The estimated memory of the namespace's records.
     pub bytes: u64,
     pub directory_bytes: u64,
+    /// The number of agents that wait for a process.
+    pub backlog: usize,
     pub parked: BTreeSet<AgentId>,
     /// The other agents that only a person can resume.
     pub halted: BTreeSet<AgentId>,
@@ -186,7 +190,10 @@ impl AgentTable {
             Record::KeyVersion(version) => self.key_version = *version,
             Record::Type(r) => {
                 self.link_type(r, add);
-                deadline = r.is_sweeping().then_some(TimeMs(0));
+                if r.is_broadcasting() {
+                    update_set(&mut self.broadcasting, r.id, add);
+                }
+                deadline = r.sweep.is_some().then_some(TimeMs(0));
             }
         }
         if let Some(at) = deadline {
@@ -214,6 +221,11 @@ impl AgentTable {
                 update_map(&mut entry.agents, r.name.clone(), &r.id, add);
                 if let Some(at) = r.retained_since() {
                     update_set(&mut entry.finished, (at, r.id), add);
+                }
+                if r.awaits_process() {
+                    entry.backlog = entry
+                        .backlog
+                        .saturating_add_signed(if add { 1 } else { -1 });
                 }
                 if r.is_filling() {
                     update_set(&mut entry.filling, r.id, add);

@@ -3,6 +3,7 @@
 use prism_cold::ColdWrites;
 
 use crate::turns::done;
+use crate::twin::ColdTwin;
 use crate::world::*;
 
 fn asleep_on(action: A) -> (World, AgentId) {
@@ -85,7 +86,7 @@ fn a_large_journal_is_archived_before_its_agent_cools() {
     let (mut w, a) = running();
     w.local(a, "first");
     assert!(w.table.cools_whole(a));
-    for n in 0..COLD_BYTES_MAX / 512 {
+    for n in 0..COLD_AGENT_BYTES_MAX / 512 {
         w.local(a, &n.to_string());
     }
     w.act(a, "wait", receive(None));
@@ -132,4 +133,63 @@ fn the_check_finds_each_missing_index_key_and_total() {
         table.cold_keys_mut().write(&key, None);
         assert!(table.check_cold().is_err(), "{key}");
     }
+}
+
+/// A copy of the twin with copies of a sleeper, each nearly as large as a cold agent can be.
+fn with_large_copies(
+    w: &World,
+    of: AgentId,
+    count: u128,
+    edit: impl Fn(u128, &mut AgentRecord, &mut StepRecord),
+) -> ColdTwin {
+    let preview = Text::from("x".repeat(60 << 10));
+    let first = w.table.step(of, "wait").expect("a step");
+    let copies = (1..=count).flat_map(|n| {
+        let (mut agent, mut step) = (w.agent(of).clone(), StepRecord::clone(first));
+        (agent.id, agent.name) = (AgentId(Id(n)), name(&format!("copy-{n}")));
+        (step.agent, step.preview) = (agent.id, Some(preview.clone()));
+        edit(n, &mut agent, &mut step);
+        [Record::Agent(agent.into()), Record::Step(step.into())]
+    });
+    let changes = Vec::from_iter(copies.map(AgentChange::Put));
+    let mut twin = w.twin.clone();
+    twin.apply(&changes);
+    twin
+}
+
+#[test]
+fn a_finish_that_would_warm_too_many_watchers_is_rejected() {
+    let (mut w, watcher) = asleep_on(watch(0));
+    let writer = w.launch("writer");
+    w.step(writer, begin("write", A::Local));
+    let keys = ["even", "odd"].map(Text::from);
+    let twin = with_large_copies(&w, watcher, 1_700, |n, _, step| {
+        let (namespace, key) = (namespace(), keys[n as usize % 2].clone());
+        step.wait = Some(
+            StepWait::Key {
+                namespace,
+                key,
+                after_version: 0,
+            }
+            .into(),
+        );
+    });
+    let set = keys.map(|key| KeyWrite {
+        key,
+        ..write(Some("1"), None)
+    });
+    let command = w.program(writer, finish_with("write", |it| it.set = set.into()));
+    let refusal = decide(&twin.table, &command, w.now).expect_err("too large");
+    assert_eq!(refusal.reason, Reason::LimitReached);
+}
+
+#[test]
+fn a_cascade_warms_its_children_in_batches() {
+    let (w, parent) = asleep_on(receive(None));
+    let mut twin = with_large_copies(&w, parent, 200, |_, agent, _| agent.parent = Some(parent));
+    for command in [C::Pause(parent), C::Tick, C::Tick, C::Tick, C::Tick] {
+        assert!(twin.run(&command, w.now) < 80);
+    }
+    assert!(twin.table.children(parent).all(|it| it.parent_paused));
+    assert_eq!(twin.table.next_timer(), None);
 }

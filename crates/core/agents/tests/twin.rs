@@ -7,7 +7,7 @@ use prism_cold::ColdWrites;
 
 use crate::world::*;
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct ColdTwin {
     pub table: AgentTable,
 }
@@ -35,6 +35,16 @@ impl ColdTwin {
         for (key, value) in writes {
             keys.write(&key, value.as_deref());
         }
+    }
+
+    /// Runs a command on this table alone. Returns the number of agents that it warmed.
+    #[track_caller]
+    pub fn run(&mut self, command: &C, now: TimeMs) -> usize {
+        let changes = decide(&self.table, command, now).expect("accepted").changes;
+        let mut agents = BTreeSet::from_iter(changes.iter().filter_map(|it| it.key()?.agent()));
+        agents.retain(|id| self.table.cold_agent(*id).is_some());
+        self.apply(&changes);
+        agents.len()
     }
 
     /// Checks the invariants, and that every query has the same result as on `resident`.

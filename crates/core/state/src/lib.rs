@@ -108,7 +108,9 @@ pub use cluster::quorum;
 pub use cluster::record::{
     Drain, DrainStage, EventRecord, KeyRecord, MetaRecord, NodeFacts, NodeRecord, Subject,
 };
-pub use cluster::retention::{Limits, RemovedKind, RemovedRecord, Retention, RetentionRecord};
+pub use cluster::retention::{
+    ExpiryCursor, Limits, RemovedKind, RemovedRecord, Retention, RetentionRecord,
+};
 pub use cluster::rotation::{ROTATION_MAX, RootRecord, RotationRecord};
 pub use codec::{CorruptRecord, DataFormat, KeyValue, encode_batch};
 pub use cold::change::{ColdChange, ColdRecord};

@@ -3,9 +3,7 @@
 //! `cold/list/owners/GROUP` counts the cold agents of each [`OwnedAgents`] group, and
 //! `cold/list/owned/HASH/ID` holds the name of each.
 
-use std::collections::BTreeMap;
-
-use prism_agents::{AgentName, AgentRecord, AgentState};
+use prism_agents::{AgentName, AgentRecord, AgentSource, AgentState, merge_agents};
 use prism_cold::{ColdEntry, ScanOrder, key_after, prefix_end};
 use prism_types::{AgentId, Name};
 use serde::{Deserialize, Serialize};
@@ -14,9 +12,6 @@ use sha2::{Digest, Sha256};
 use crate::{OwnerRecord, State};
 
 const GROUPS: &str = "cold/list/owners/";
-
-type NamedAgent = (AgentId, AgentName);
-type AgentSource<'a> = Box<dyn DoubleEndedIterator<Item = NamedAgent> + 'a>;
 
 /// A group of agents with the same owner, namespace and state. Its JSON is part of their keys.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -87,7 +82,7 @@ impl State {
         for (json, ..) in self.stored_groups().filter(|(_, group, _)| wanted(group)) {
             sources.push(self.owned_members(members_prefix(&json), after, order));
         }
-        merge(sources, order)
+        merge_agents(sources, order)
     }
 
     fn owned_members(
@@ -115,22 +110,4 @@ fn rank(id: AgentId, order: ScanOrder) -> u128 {
         ScanOrder::Ascending => id.0.0,
         ScanOrder::Descending => !id.0.0,
     }
-}
-
-/// Merges sequences that ascend by ID.
-fn merge(mut sources: Vec<AgentSource<'_>>, order: ScanOrder) -> impl Iterator<Item = NamedAgent> {
-    let mut heads = BTreeMap::new();
-    let mut advanced = Vec::from_iter(0..sources.len());
-    std::iter::from_fn(move || {
-        for source in advanced.drain(..) {
-            let head = match order {
-                ScanOrder::Ascending => sources[source].next(),
-                ScanOrder::Descending => sources[source].next_back(),
-            };
-            heads.extend(head.map(|agent| (rank(agent.0, order), (source, agent))));
-        }
-        let (_, (source, agent)) = heads.pop_first()?;
-        advanced.push(source);
-        Some(agent)
-    })
 }

@@ -78,8 +78,8 @@ pub use error::ControlError;
 pub use handle::{Control, LiveNode, LoopStats};
 pub use job_scan::JobScan;
 pub use leader::{
-    Leader, load_admission, load_servers, open, open_credentials, open_read_only,
-    open_without_state,
+    Leader, READ_ONLY_PIN_TIME, load_admission, load_servers, open, open_credentials,
+    open_read_only, open_without_state,
 };
 pub use leader_state::{LeaderState, LeaderWatch};
 pub use log_handover::copy_logs_after_drains;

@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::{Duration, Instant};
 
-use prism_state::{ClusterCommand, Command, Expiry, Job, Retention, State, decide};
+use prism_state::{ClusterCommand, Command, Expiry, ExpiryCursor, Job, Retention, State, decide};
 use prism_telemetry::{Timer, catalog};
 use prism_types::{Bytes, JobId, Millis, Rejection, TimeMs};
 
@@ -105,6 +105,7 @@ pub struct RetentionSweeper {
     last_check: Option<(TimeMs, Instant)>,
     clock_jumped: Option<Instant>,
     snapshots_checked: Instant,
+    cursor: Arc<ExpiryCursor>,
 }
 
 impl RetentionSweeper {
@@ -116,6 +117,7 @@ impl RetentionSweeper {
             last_check: None,
             clock_jumped: None,
             snapshots_checked: Instant::now(),
+            cursor: Arc::default(),
         }
     }
 
@@ -140,11 +142,12 @@ impl RetentionSweeper {
                 budget: finished_job_budget(self.memory),
                 in_use: holds.current(),
                 by_age: self.trusts_clock(control.now()),
+                cursor: Arc::clone(&self.cursor),
             };
-            if !control
-                .propose_if_due(Command::Cluster(ClusterCommand::Expire(expiry)))
-                .await?
-            {
+            let command = Command::Cluster(ClusterCommand::Expire(expiry.clone()));
+            if !control.propose_if_due(command).await? {
+                let advance = |s: &State| s.advance_expiry(&expiry, control.now());
+                self.cursor = Arc::new(control.read(advance).await);
                 break;
             }
             has_removed = true;

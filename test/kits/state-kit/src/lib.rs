@@ -276,6 +276,7 @@ pub fn expiry() -> Expiry {
         budget: Bytes(u64::MAX),
         in_use: Default::default(),
         by_age: true,
+        cursor: Default::default(),
     }
 }
 

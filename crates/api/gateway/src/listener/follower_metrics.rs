@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use axum::body::Body;
 use axum::http::Request;
-use prism_control::LeaderState;
+use prism_control::{LeaderState, READ_ONLY_PIN_TIME};
 
 use crate::app::App;
 use crate::handler::api_error::ApiResult;
@@ -15,8 +15,11 @@ use crate::listener::leader_router::LeaderRouter;
 /// Minimum time between requests to the leader.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 const FETCH_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long the gauges are reused while no leader responds.
+/// How long the leader's gauges are reused while no leader responds.
 const MAX_AGE: Duration = Duration::from_secs(60);
+/// How long a local copy of the state is reused. Every scrape of it must end while its cold records are
+/// pinned, or the gauges would mix two revisions.
+const LOCAL_MAX_AGE: Duration = Duration::from_secs(READ_ONLY_PIN_TIME.as_secs() / 2);
 const RESPONSE_BYTES_MAX: usize = 64 << 20;
 
 #[derive(Default)]
@@ -24,7 +27,7 @@ pub(crate) struct FollowerMetrics(tokio::sync::Mutex<Option<CachedApp>>);
 
 struct CachedApp {
     app: Arc<App>,
-    created: Instant,
+    expires: Instant,
     last_attempt: Instant,
 }
 
@@ -39,18 +42,18 @@ impl FollowerMetrics {
             return Ok(cached.app.clone());
         }
         let fetched = tokio::time::timeout(FETCH_TIMEOUT, fetch(router)).await;
-        let (app, created) = match (fetched, &*cached) {
+        let (app, expires) = match (fetched, &*cached) {
             (Ok(Some(text)), _) => {
                 let app = router.stateless_app();
                 app.leader_metrics.get_or_init(|| text);
-                (app, Instant::now())
+                (app, Instant::now() + MAX_AGE)
             }
-            (_, Some(old)) if old.created.elapsed() < MAX_AGE => (old.app.clone(), old.created),
-            _ => (router.load_app().await?, Instant::now()),
+            (_, Some(old)) if Instant::now() < old.expires => (old.app.clone(), old.expires),
+            _ => (router.load_app().await?, Instant::now() + LOCAL_MAX_AGE),
         };
         *cached = Some(CachedApp {
             app: app.clone(),
-            created,
+            expires,
             last_attempt: Instant::now(),
         });
         Ok(app)

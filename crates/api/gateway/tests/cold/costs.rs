@@ -6,7 +6,7 @@ use prism_gateway_kit::server;
 
 use super::*;
 
-async fn add_cold_records(client: &Client<'_>, numbers: Range<u32>) {
+async fn add_cold_records(client: &TokenClient<'_>, numbers: Range<u32>) {
     for n in numbers {
         client.submit(&format!("j{n}"), json!({})).await;
         client.create_paused(&format!("a{n}"), json!({})).await;
@@ -17,7 +17,7 @@ async fn add_cold_records(client: &Client<'_>, numbers: Range<u32>) {
 
 /// The cold keys that each request reads. Of three attempts the lowest counts, because the leader's
 /// background work shares the counter.
-async fn reads(client: &Client<'_>, paths: &[String]) -> Vec<u64> {
+async fn reads(client: &TokenClient<'_>, paths: &[String]) -> Vec<u64> {
     let control = &client.server.control;
     let mut costs = Vec::new();
     for path in paths {
@@ -36,8 +36,8 @@ async fn reads(client: &Client<'_>, paths: &[String]) -> Vec<u64> {
 #[tokio::test]
 async fn lists_the_overview_and_metrics_read_no_more_keys_in_a_larger_cluster() {
     let server = server().await;
-    let admin = Client::new(&server, Role::Admin).await;
-    let rare = Client::new(&server, Role::Submitter).await;
+    let admin = TokenClient::new(&server, Role::Admin).await;
+    let rare = TokenClient::new(&server, Role::Submitter).await;
     let spec = json!({"array": 7, "group": "g", "labels": {"app": "rare"}});
     rare.submit("rare", spec).await;
     rare.create_paused("rare", json!({"app": "rare"})).await;

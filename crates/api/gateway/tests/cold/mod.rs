@@ -9,13 +9,13 @@ use prism_state::{ColdCommand, Command, CoolingPolicy, State};
 use serde_json::{Value, json};
 
 /// An API client with one token.
-struct Client<'a> {
+struct TokenClient<'a> {
     server: &'a Server,
     token: String,
     token_id: String,
 }
 
-impl<'a> Client<'a> {
+impl<'a> TokenClient<'a> {
     async fn new(server: &'a Server, role: Role) -> Self {
         let (id, token) = server.scoped_token(role, Default::default()).await;
         Self {

@@ -5,8 +5,8 @@ use prism_gateway_kit::server;
 use super::*;
 
 /// Creates jobs and agents that differ in every filter. Returns the owner of `b` and `second`.
-async fn fill<'a>(admin: &Client<'a>) -> Client<'a> {
-    let other = Client::new(admin.server, Role::Submitter).await;
+async fn fill<'a>(admin: &TokenClient<'a>) -> TokenClient<'a> {
+    let other = TokenClient::new(admin.server, Role::Submitter).await;
     admin.server.namespace("team").await;
     let labels = json!({"app": "web", "fast": "true"});
     admin.submit("ca", json!({"labels": labels})).await;
@@ -28,7 +28,7 @@ async fn fill<'a>(admin: &Client<'a>) -> Client<'a> {
 
 /// Requires the same status and body for each path before and after cooling.
 async fn assert_unchanged(
-    client: &Client<'_>,
+    client: &TokenClient<'_>,
     paths: &[impl AsRef<str>],
     body: fn(&str) -> String,
 ) {
@@ -50,7 +50,7 @@ async fn assert_unchanged(
 #[tokio::test]
 async fn lists_select_the_same_records_resident_and_cold() {
     let server = server().await;
-    let admin = Client::new(&server, Role::Admin).await;
+    let admin = TokenClient::new(&server, Role::Admin).await;
     let owner = fill(&admin).await.token_id;
     let cases = [
         ("jobs?order=asc", "ca b a ca"),
@@ -96,7 +96,7 @@ async fn lists_select_the_same_records_resident_and_cold() {
 #[tokio::test]
 async fn records_counts_and_suggestions_are_unchanged() {
     let server = server().await;
-    let admin = Client::new(&server, Role::Admin).await;
+    let admin = TokenClient::new(&server, Role::Admin).await;
     fill(&admin).await;
     let paths = [
         "jobs?counts=true",
@@ -132,7 +132,7 @@ async fn records_counts_and_suggestions_are_unchanged() {
 #[tokio::test]
 async fn the_overview_and_the_summary_are_unchanged() {
     let server = server().await;
-    let admin = Client::new(&server, Role::Admin).await;
+    let admin = TokenClient::new(&server, Role::Admin).await;
     fill(&admin).await;
     let paths = ["overview", "overview?namespace=team", "cluster"];
     let without_times = |text: &str| {
@@ -157,7 +157,7 @@ async fn the_overview_and_the_summary_are_unchanged() {
 #[tokio::test]
 async fn metrics_count_cold_records() {
     let server = server().await;
-    let admin = Client::new(&server, Role::Admin).await;
+    let admin = TokenClient::new(&server, Role::Admin).await;
     fill(&admin).await;
     let work_gauges = |text: &str| {
         let names = ["prism_jobs{", "prism_tasks{", "prism_agents{"];
@@ -179,8 +179,8 @@ async fn metrics_count_cold_records() {
 #[tokio::test]
 async fn orphans_include_cold_and_resident_agents() {
     let server = server().await;
-    let admin = Client::new(&server, Role::Admin).await;
-    let other = Client::new(&server, Role::Submitter).await;
+    let admin = TokenClient::new(&server, Role::Admin).await;
+    let other = TokenClient::new(&server, Role::Submitter).await;
     other.create_paused("a", json!({})).await;
     admin.create_paused("kept", json!({})).await;
     cool_all(&server).await;
@@ -199,7 +199,7 @@ async fn orphans_include_cold_and_resident_agents() {
 #[tokio::test]
 async fn a_scan_of_several_pages_finds_and_counts_each_match_once() {
     let server = server().await;
-    let admin = Client::new(&server, Role::Admin).await;
+    let admin = TokenClient::new(&server, Role::Admin).await;
     for n in 0..300 {
         let labels = json!({"app": "web", "rare": (n % 149 == 0).to_string()});
         admin

@@ -5,7 +5,7 @@ use std::io::Seek;
 use std::time::Duration;
 
 use prism_control::restore::{
-    ITEM_BYTES_MAX, RestoreOutcome, Source, VerifiedBackup, internal_error, invalid,
+    ITEM_BYTES_MAX, RestoreOutcome, SeekableBackup, VerifiedBackup, internal_error, invalid,
 };
 use prism_control::{Control, Digests};
 use prism_state::{
@@ -25,7 +25,7 @@ const EVENT_BYTES_MAX: usize = 256 << 20;
 /// too new changes nothing.
 pub(crate) async fn restore(
     control: &Control,
-    source: Box<dyn Source>,
+    source: Box<dyn SeekableBackup>,
     origin: Option<Origin>,
     directory: Option<DirectoryRestore>,
 ) -> Result<RestoreOutcome, Rejection> {
@@ -50,7 +50,7 @@ async fn wait_for_own_node(control: &Control) {
 
 /// Validates the whole backup, retaining the parts that are not read again. Stores the agent data of a valid backup.
 fn load(
-    mut source: Box<dyn Source>,
+    mut source: Box<dyn SeekableBackup>,
     control: &Control,
     directory: Option<DirectoryRestore>,
 ) -> Result<VerifiedBackup, Rejection> {

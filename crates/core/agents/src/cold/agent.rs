@@ -115,7 +115,9 @@ impl ColdAgent {
     fn add_waits(&self, entry: &mut ColdEntry) {
         let id = self.id();
         if let Some((at, _)) = self.table.deadlines.first() {
-            entry.index(format!("{}{:016x}{id}", key::DEADLINES, at.0));
+            for prefix in [key::DEADLINES, &key::deadlines(&self.agent.namespace)] {
+                entry.index(format!("{prefix}{:016x}{id}", at.0));
+            }
         }
         for (namespace, topic, _) in &self.table.subscribers {
             entry.index(format!("{}{id}", key::subscribers(namespace, topic)));

@@ -2,7 +2,7 @@
 
 use prism_cold::ColdWrites;
 
-use super::key::{COLD_PREFIX, COLD_RECORD_PREFIX};
+use super::key::{COLD_AGENT_KEYS_PREFIX, COLD_RECORD_PREFIX};
 use crate::{AgentTable, ColdAgent};
 
 impl AgentTable {
@@ -21,7 +21,7 @@ impl AgentTable {
             self.check_records(cold.table())?;
             expected.add(cold.entry());
         }
-        let mut stored = keys.prefix(COLD_PREFIX);
+        let mut stored = keys.prefix(COLD_AGENT_KEYS_PREFIX);
         for (key, value) in expected.finish(|_| 0) {
             let (found, bytes) = stored.next().unzip();
             if found.as_ref() != Some(&key) || bytes != value {

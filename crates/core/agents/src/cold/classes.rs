@@ -16,8 +16,10 @@ use crate::{AgentName, AgentReason, AgentRecord, AgentState, AgentTable, Digest}
 /// The classes that one list reads. Each costs a seek.
 const CLASSES_MAX: usize = 4_096;
 
-type NamedAgent = (AgentId, AgentName);
-type AgentSource<'a> = Box<dyn DoubleEndedIterator<Item = NamedAgent> + 'a>;
+/// An agent as an index lists it.
+pub type NamedAgent = (AgentId, AgentName);
+/// A sequence of agents that ascends by ID.
+pub type AgentSource<'a> = Box<dyn DoubleEndedIterator<Item = NamedAgent> + 'a>;
 
 /// The properties by which cold agents are grouped. Its JSON is part of their keys.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -105,7 +107,7 @@ impl AgentTable {
             let resident = resident.filter(|it| wanted(&it.class())).map(named);
             sources.push(Box::new(Vec::from_iter(resident).into_iter()));
         }
-        merge(sources, order)
+        merge_agents(sources, order)
     }
 
     fn members_within<'a>(
@@ -122,8 +124,11 @@ fn named(agent: &Arc<AgentRecord>) -> NamedAgent {
     (agent.id, agent.name.clone())
 }
 
-/// Merges sequences that ascend by ID.
-fn merge(mut sources: Vec<AgentSource<'_>>, order: ScanOrder) -> impl Iterator<Item = NamedAgent> {
+/// Merges sequences of agents, and yields them in `order`.
+pub fn merge_agents(
+    mut sources: Vec<AgentSource<'_>>,
+    order: ScanOrder,
+) -> impl Iterator<Item = NamedAgent> {
     let count = sources.len();
     let mut head_of = move |source: usize| {
         let (rank, agent) = match order {

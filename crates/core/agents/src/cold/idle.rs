@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use prism_types::{AgentId, TimeMs};
 
-use crate::limits::{COLD_BYTES_MAX, TURNS_IN_MEMORY};
+use crate::limits::{COLD_AGENT_BYTES_MAX, TURNS_IN_MEMORY};
 use crate::query::of_agent;
 use crate::{
     AgentChange, AgentPhase, AgentRecord, AgentTable, ColdAgent, Record, RecordKey, StepWait,
@@ -29,7 +29,7 @@ struct AgentFootprint {
 
 impl AgentFootprint {
     fn may_cool(self) -> bool {
-        self.pins == 0 && (1..=COLD_BYTES_MAX).contains(&self.bytes)
+        self.pins == 0 && (1..=COLD_AGENT_BYTES_MAX).contains(&self.bytes)
     }
 }
 
@@ -104,7 +104,7 @@ impl AgentTable {
     pub fn cools_whole(&self, id: AgentId) -> bool {
         let footprint = self.idle_index.footprints.get(&id);
         (self.agents.get(&id).zip(footprint)).is_some_and(|(agent, footprint)| {
-            let is_busy_and_small = agent.run.is_some() && footprint.bytes <= COLD_BYTES_MAX;
+            let is_busy_and_small = agent.run.is_some() && footprint.bytes <= COLD_AGENT_BYTES_MAX;
             agent.counts.turns < TURNS_IN_MEMORY && (footprint.may_cool() || is_busy_and_small)
         })
     }

@@ -57,9 +57,19 @@ impl ColdPart {
         })
     }
 
-    pub fn earliest_deadline(&self) -> Option<TimeMs> {
-        let load = || Some(self.timed_ids(key::DEADLINES.to_owned()).next()?.0);
-        self.next_deadline.get_or_load(&(), load).copied()
+    /// The deadlines in a namespace or in all, earliest first.
+    fn deadlines(
+        &self,
+        namespace: Option<&Name>,
+    ) -> impl Iterator<Item = (TimeMs, AgentId)> + use<'_> {
+        self.timed_ids(namespace.map_or_else(|| key::DEADLINES.to_owned(), key::deadlines))
+    }
+
+    fn earliest_deadline(&self, namespace: Option<&Name>) -> Option<TimeMs> {
+        let load = || Some(self.deadlines(namespace).next()?.0);
+        self.next_deadline
+            .get_or_load(&namespace.cloned(), load)
+            .copied()
     }
 }
 
@@ -180,18 +190,32 @@ impl AgentTable {
         resident.count() + cold.map(|(_, steps)| steps as usize).sum::<usize>()
     }
 
+    /// The indexes from which a tick takes cold deadlines, each with its earliest one. Without a backlog,
+    /// that is the index of all namespaces (`None`).
+    pub(crate) fn cold_deadline_indexes(&self) -> impl Iterator<Item = (TimeMs, Option<&Name>)> {
+        let has_backlog = self.has_backlog();
+        let names = has_backlog.then(|| self.cold.namespace_counts().map(|it| it.0));
+        let names = names
+            .into_iter()
+            .flatten()
+            .filter(|it| !self.is_backlogged(it));
+        let indexes = names.map(Some).chain((!has_backlog).then_some(None));
+        indexes.filter_map(|name| Some((self.cold.earliest_deadline(name)?, name)))
+    }
+
     /// One batch of the records that are due, earliest first.
     pub(crate) fn due_records(&self, now: TimeMs) -> Vec<&(TimeMs, RecordKey)> {
+        let mut indexes = Vec::from_iter(self.cold_deadline_indexes().filter(|it| it.0 <= now));
+        indexes.sort_unstable();
+        let entries = (indexes.into_iter())
+            .flat_map(|(_, name)| self.cold.deadlines(name).take_while(|it| it.0 <= now));
         let mut tables = vec![self];
-        if self.cold.earliest_deadline().is_some_and(|at| at <= now) {
-            let entries = self.cold.timed_ids(key::DEADLINES.to_owned());
-            for (at, id) in entries.take_while(|it| it.0 <= now).take(BATCH_CHANGES) {
-                let table = self.cold_agent(id).map(|cold| cold.table());
-                // An entry that no tick can clear would make the leader tick without end.
-                let table = table.filter(|it| it.deadlines.first().is_some_and(|it| it.0 == at));
-                let table = table.ok_or_else(|| format!("agent {id} has no such deadline"));
-                tables.extend(self.cold.keys.or_fault(key::DEADLINES, table));
-            }
+        for (at, id) in entries.take(BATCH_CHANGES) {
+            let table = self.cold_agent(id).map(|cold| cold.table());
+            // An entry that no tick can clear would make the leader tick without end.
+            let table = table.filter(|it| it.deadlines.first().is_some_and(|it| it.0 == at));
+            let table = table.ok_or_else(|| format!("agent {id} has no such deadline"));
+            tables.extend(self.cold.keys.or_fault(key::DEADLINES, table));
         }
         let mut due = Vec::from_iter(tables.into_iter().flat_map(|table| {
             let deadlines = table.deadlines.iter().take(BATCH_CHANGES);

@@ -7,7 +7,7 @@ use serde::Serialize;
 use crate::{AgentClass, Digest};
 
 /// The start of every key that cold agents contribute.
-pub const COLD_PREFIX: &str = "cold/agent";
+pub const COLD_AGENT_KEYS_PREFIX: &str = "cold/agent";
 /// Followed by an agent's ID. The value is the list of the agent's records.
 pub const COLD_RECORD_PREFIX: &str = "cold/agent/";
 /// Followed by the time of an agent's earliest deadline, and its ID.
@@ -30,6 +30,11 @@ pub(crate) const TIME_DIGITS: usize = 16;
 /// The agent's name. The value is its ID.
 pub(crate) fn names(namespace: &Name) -> String {
     format!("cold/agent-n/{namespace}/")
+}
+
+/// Like [`DEADLINES`], for one namespace. Ticks read these keys while another namespace has a backlog.
+pub(crate) fn deadlines(namespace: &Name) -> String {
+    format!("cold/agent-e/{namespace}/")
 }
 
 /// The child's ID.

@@ -14,7 +14,8 @@ use crate::{AgentRecord, AgentState, AgentTable, Budget, ColdAgent, Digest, NewA
 pub(crate) struct ColdPart {
     pub(super) keys: ColdKeys,
     agents: ColdCache<AgentId, Arc<ColdAgent>>,
-    pub(super) next_deadline: ColdCache<(), TimeMs>,
+    /// The earliest deadline in a namespace, or in all.
+    pub(super) next_deadline: ColdCache<Option<Name>, TimeMs>,
     pub(super) states: ColdCache<(), BTreeMap<AgentState, usize>>,
     pub(super) namespaces: ColdCache<(), BTreeMap<Name, usize>>,
     pub(super) directory_bytes: ColdCache<Name, u64>,

@@ -16,7 +16,7 @@ mod totals;
 
 pub use agent::ColdAgent;
 pub use blobs::ColdBlobs;
-pub use classes::AgentClass;
+pub use classes::{AgentClass, AgentSource, NamedAgent, merge_agents};
 pub(crate) use idle::IdleIndex;
-pub use key::{COLD_PREFIX, COLD_RECORD_PREFIX};
+pub use key::{COLD_AGENT_KEYS_PREFIX, COLD_RECORD_PREFIX};
 pub(crate) use lookup::ColdPart;

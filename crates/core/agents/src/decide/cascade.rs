@@ -10,7 +10,7 @@ use super::Draft;
 use crate::limits::BATCH_CHANGES;
 use crate::query::{LAST_ID, of_agent};
 use crate::table::WaitKey;
-use crate::{AgentPhase, AgentReason, RecordKey, StepError, StepKind, StepState};
+use crate::{AgentPhase, AgentReason, AgentRecord, RecordKey, StepError, StepKind, StepState};
 
 impl Draft<'_> {
     pub fn run_cascades(&mut self) {
@@ -25,16 +25,20 @@ impl Draft<'_> {
         if !self.agent(id).cascade || self.deleted.contains(&id) {
             return;
         }
-        self.update_children(id);
+        let has_updated_children = self.update_children(id);
         if self.agent(id).is_ending() {
             self.cancel_waits(id);
         }
-        if !self.agent(id).is_finished() || (self.release_waiters(id) && self.purge(id)) {
+        if has_updated_children
+            && (!self.agent(id).is_finished() || (self.release_waiters(id) && self.purge(id)))
+        {
             self.update(id, |agent| agent.cascade = false);
         }
     }
 
-    fn update_children(&mut self, id: AgentId) {
+    /// Returns false if the batch filled up first. A child that is up to date must not enter the draft,
+    /// or the next batch would stop at the same place.
+    fn update_children(&mut self, id: AgentId) -> bool {
         let parent = self.agent(id);
         let (paused, ending, deleting) = (
             parent.pauses_dependents(),
@@ -42,7 +46,11 @@ impl Draft<'_> {
             parent.deleting,
         );
         for child in self.table.children(id).map(|child| child.id) {
-            if ending {
+            if self.has_warmed_batch() {
+                return false;
+            }
+            let is_abandoned = |it: &AgentRecord| it.phase == AgentPhase::Failed && it.abandoned;
+            if ending && !is_abandoned(self.agent(child)) {
                 self.cancel(child, AgentReason::ParentFinished);
             }
             if deleting && !self.agent(child).deleting {
@@ -52,6 +60,7 @@ impl Draft<'_> {
                 self.update(child, |child| child.parent_paused = paused);
             }
         }
+        true
     }
 
     /// Cancels the waiting steps of an agent that is ending. A step that runs a job stays open

@@ -164,8 +164,17 @@ impl<'a> Draft<'a> {
 
     /// Whether work that can wait should be left to the next tick.
     pub fn is_full(&self) -> bool {
-        self.agents.len() + self.writes.len() >= BATCH_CHANGES
-            || self.warmed_bytes >= BATCH_WARMED_BYTES
+        self.agents.len() + self.writes.len() >= BATCH_CHANGES || self.has_warmed_batch()
+    }
+
+    /// Whether further cold agents should be left to the next tick.
+    pub fn has_warmed_batch(&self) -> bool {
+        self.warmed_bytes >= BATCH_WARMED_BYTES
+    }
+
+    /// Stops a command early that would otherwise decode gigabytes before the state rejects it.
+    pub fn check_warmed(&self) -> Result<()> {
+        crate::check_warming(self.warmed_bytes)
     }
 
     pub fn check_memory(&self, namespace: &Name) -> Result<()> {

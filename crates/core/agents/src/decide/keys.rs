@@ -68,6 +68,7 @@ impl Draft<'_> {
                 self.end_wait(step, Ok(StepResult::Key(Box::new(new.clone()))));
             }
         }
+        self.check_warmed()?;
         Ok(new)
     }
 

@@ -36,6 +36,7 @@ mod usage;
 
 use prism_types::{Reason, Rejection, TimeMs};
 
+use crate::limits::WARMING_BYTES_MAX;
 use crate::{AgentCommand, AgentReason, AgentTable, CommandReply, Decision};
 pub(crate) use begin::effect_key;
 use draft::Draft;
@@ -131,6 +132,23 @@ fn dispatch(d: &mut Draft<'_>, command: &AgentCommand) -> Result {
         C::Tick => d.tick(),
     }
     Ok(CommandReply::Done)
+}
+
+/// Checks the size of a command that warms records.
+///
+/// # Errors
+/// If `bytes` exceeds [`WARMING_BYTES_MAX`].
+pub fn check_warming(bytes: u64) -> Result<()> {
+    if bytes <= WARMING_BYTES_MAX {
+        return Ok(());
+    }
+    let (size, limit) = (bytes.div_ceil(1 << 20), WARMING_BYTES_MAX >> 20);
+    reject(
+        Reason::LimitReached,
+        format!(
+            "this request changes at least {size} MiB of sleeping agents or finished jobs, and the limit is {limit} MiB; split it into smaller requests"
+        ),
+    )
 }
 
 fn reject<T>(reason: Reason, message: impl Into<String>) -> Result<T> {

@@ -246,7 +246,7 @@ impl Draft<'_> {
         self.unpark(id);
     }
 
-    /// Continues a type's sweep, and the message that its schedule sends to all agents.
+    /// Continues a type's sweep.
     pub fn tick_type(&mut self, mut record: AgentType) {
         if let Some(after) = record.sweep.take() {
             record.sweep = self.visit_members(&record, &after, &mut |draft, id| {
@@ -257,7 +257,6 @@ impl Draft<'_> {
                 }
             });
         }
-        self.continue_broadcast(&mut record);
         if record.deleting && self.table.member_count(record.id) == 0 {
             return self.remove(RecordKey::Type(record.namespace, record.name));
         }

@@ -53,6 +53,7 @@ impl Draft<'_> {
                 _ => {}
             }
         }
+        self.continue_broadcasts();
     }
 
     fn tick_agent(&mut self, id: AgentId) {

@@ -52,7 +52,20 @@ impl Draft<'_> {
         self.send_due(id, firing.due)
     }
 
-    pub fn continue_broadcast(&mut self, record: &mut AgentType) {
+    pub fn continue_broadcasts(&mut self) {
+        for stored in self.table.ready_broadcasts() {
+            if self.is_full() {
+                return;
+            }
+            if let Some(record) = self.agent_type(&stored.namespace, &stored.name) {
+                let mut record = Arc::unwrap_or_clone(record);
+                self.continue_broadcast(&mut record);
+                self.put_type(record);
+            }
+        }
+    }
+
+    fn continue_broadcast(&mut self, record: &mut AgentType) {
         let Some(mut schedule) = record.schedule.clone() else {
             return;
         };

@@ -49,7 +49,7 @@ fn is_expected(table: &AgentTable, agent: &AgentRecord, step: &StepRecord) -> bo
     };
     // An operator who allows another attempt may also have fixed the step's arguments.
     let resumed = step.state == StepState::Retrying && step.used_attempts == 0;
-    let stash = table.stashes.get(&(agent.id, fiber.into()));
+    let stash = table.stash(agent.id, fiber);
     applies
         && !resumed
         && !mark.is_waived(agent.epochs)

@@ -164,9 +164,9 @@ impl AgentType {
             .flat_map(|it| it.template.input.iter().chain(&it.template.methods))
     }
 
-    /// Whether a tick has agents to visit.
-    pub(crate) fn is_sweeping(&self) -> bool {
-        self.sweep.is_some() || self.schedule.as_ref().is_some_and(|it| it.cursor.is_some())
+    /// Whether the schedule's message has yet to reach some agents.
+    pub(crate) fn is_broadcasting(&self) -> bool {
+        self.schedule.as_ref().is_some_and(|it| it.cursor.is_some())
     }
 
     /// When the schedule fires next.

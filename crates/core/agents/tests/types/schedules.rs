@@ -20,7 +20,7 @@ fn scheduled(key: Option<&str>) -> World {
     w
 }
 
-fn fire(day: u64, may_create: bool) -> C {
+pub(super) fn fire(day: u64, may_create: bool) -> C {
     C::Type(AgentTypeCommand::Fire(vec![ScheduleFiring {
         namespace: namespace(),
         name: chat(),

@@ -147,6 +147,7 @@ impl TestCluster {
             budget: Bytes(1 << 40),
             in_use: [].into(),
             by_age: true,
+            cursor: Default::default(),
         })));
         self.advance(2);
     }

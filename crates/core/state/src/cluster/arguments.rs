@@ -71,4 +71,6 @@ pub struct Expiry {
     pub in_use: std::collections::BTreeSet<JobId>,
     /// Whether the clock is trusted enough to expire data by age.
     pub by_age: bool,
+    /// The exempt jobs that earlier commands have examined.
+    pub cursor: std::sync::Arc<crate::ExpiryCursor>,
 }

@@ -47,7 +47,7 @@ impl State {
     }
 
     fn cold_total(&self, key: &str) -> u64 {
-        match key.starts_with(prism_agents::COLD_PREFIX) {
+        match key.starts_with(prism_agents::COLD_AGENT_KEYS_PREFIX) {
             true => self.agents.cold_keys().total(key),
             false => self.cold_keys.total(key),
         }
@@ -56,7 +56,7 @@ impl State {
     fn write_cold<'a>(&mut self, writes: impl Iterator<Item = (&'a str, Option<&'a [u8]>)>) {
         let agent_keys = self.agents.cold_keys_mut();
         for (key, value) in writes {
-            match key.starts_with(prism_agents::COLD_PREFIX) {
+            match key.starts_with(prism_agents::COLD_AGENT_KEYS_PREFIX) {
                 true => agent_keys.write(key, value),
                 false => self.cold_keys.write(key, value),
             }

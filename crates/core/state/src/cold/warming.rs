@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use prism_types::{AgentId, Id, JobId};
+use prism_types::{AgentId, Id, JobId, Rejection};
 
 use super::change::ColdRecord;
 use super::moves::RecordMoves;
 use super::work::changed_work;
-use crate::{AgentStateChange, Change, State};
+use crate::{AgentStateChange, Change, State, encode_batch};
 
 impl State {
     /// Puts the changes that warm records in front of the `changes` that alter them. Call this only
@@ -44,6 +44,20 @@ impl State {
             moves.warm(id, record);
         }
         changes.splice(..0, moves.into_changes());
+    }
+
+    /// Like [`Self::warm_changed`], but rejects changes whose commit the warming could make too large
+    /// for the store. A command that must not fail stays far below that limit by working in batches.
+    pub(crate) fn warm_within_limit(&self, changes: &mut Vec<Change>) -> Result<(), Rejection> {
+        let own = changes.len();
+        self.warm_changed(changes);
+        if changes.len() == own {
+            return Ok(());
+        }
+        let writes = encode_batch(&*changes, self.data_format());
+        let sizes =
+            (writes.iter()).map(|(key, value)| key.len() + value.as_ref().map_or(0, Vec::len));
+        prism_agents::check_warming(sizes.sum::<usize>() as u64)
     }
 
     /// Whether the ID is known to have no cold record. This spares most lookups a read of the disk.

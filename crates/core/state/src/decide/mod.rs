@@ -55,13 +55,13 @@ fn decide_for(
             agent: None,
         });
     }
-    let decided = command.of_area().decide(&mut draft).map(|reply| {
+    let decided = command.of_area().decide(&mut draft).and_then(|reply| {
         if let Some(origin) = origin {
             draft.audit(origin, command);
         }
         let mut decided = draft.finish(reply);
-        state.warm_changed(&mut decided.changes);
-        decided
+        state.warm_within_limit(&mut decided.changes)?;
+        Ok(decided)
     });
     match state.cold_fault() {
         Some(fault) => Err(Rejection::new(Reason::Internal, fault.to_string())),

@@ -127,7 +127,7 @@ pub(crate) fn remove_jobs(d: &mut ChangeBuilder<'_>, name: &Name) -> usize {
     let state = d.state;
     let (mut remaining, mut keys) = (state.finished_job_count(name), 0);
     for job in state
-        .jobs_by_finish(name)
+        .jobs_by_finish(name, None)
         .filter_map(|(_, id)| state.job(id))
     {
         if keys >= remove::BATCH_KEYS_MAX {

@@ -20,7 +20,7 @@ const QUEUE_CAPACITY: usize = 4096;
 /// Number of items per page when loading the state.
 const PAGE_SIZE: usize = 4096;
 /// How long a read-only handle reads the cold records of its own revision, and not the latest ones.
-const READ_ONLY_PIN_TIME: Duration = Duration::from_secs(10);
+pub const READ_ONLY_PIN_TIME: Duration = Duration::from_secs(10);
 
 /// Acquires leadership of a store and loads its state.
 ///

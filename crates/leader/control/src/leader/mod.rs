@@ -25,7 +25,8 @@ use crate::{
 };
 
 pub use load::{
-    load_admission, load_servers, open, open_credentials, open_read_only, open_without_state,
+    READ_ONLY_PIN_TIME, load_admission, load_servers, open, open_credentials, open_read_only,
+    open_without_state,
 };
 
 /// The leader loop. Start it with [`Leader::run`].

@@ -30,9 +30,9 @@ pub(crate) use staging::clean_up_interrupted;
 pub type RestoreWarnings = Box<dyn FnOnce(&State) -> Vec<String> + Send>;
 
 /// A seekable backup, which a restore reads more than once.
-pub trait Source: Read + Seek + Send {}
+pub trait SeekableBackup: Read + Seek + Send {}
 
-impl<T: Read + Seek + Send> Source for T {}
+impl<T: Read + Seek + Send> SeekableBackup for T {}
 
 /// The summary of a completed restore.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -62,7 +62,7 @@ pub(crate) struct RestoreRequest {
 /// A backup that has been read and validated in full.
 pub struct VerifiedBackup {
     /// The file, from which results, job files and cold records are read again.
-    pub source: Box<dyn Source>,
+    pub source: Box<dyn SeekableBackup>,
     /// The file's header.
     pub header: BackupHeader,
     /// The decoded state, without its cold records.
@@ -189,7 +189,7 @@ impl Leader {
 
     async fn stage(
         &mut self,
-        source: Box<dyn Source>,
+        source: Box<dyn SeekableBackup>,
         has_written: &mut bool,
     ) -> Result<StagedRestore, RestoreFailure> {
         *has_written = true;

@@ -9,7 +9,7 @@ use prism_state_file::{BackupError, Item, Reader};
 use prism_store::{Batch, KeyRange, MAX_BATCH_BYTES, Store};
 use prism_types::{Fence, Rejection};
 
-use super::{RestoreFailure, Source, invalid};
+use super::{RestoreFailure, SeekableBackup, invalid};
 use crate::{ControlError, cold_source};
 
 /// The key that marks a restore as in progress.
@@ -37,7 +37,7 @@ impl StagedRestore {
     pub(super) async fn begin(
         store: Arc<dyn Store>,
         fence: Fence,
-        mut source: Box<dyn Source>,
+        mut source: Box<dyn SeekableBackup>,
     ) -> Result<Self, RestoreFailure> {
         commit(&*store, fence, Batch::new().put(MARKER, "1")).await?;
         let open = move || {
@@ -153,8 +153,8 @@ fn pair_bytes((key, value): &KeyValue) -> usize {
 
 /// Reads the next batch of keys under [`COPIED_PREFIXES`]. An empty batch marks the end.
 fn next_copied_batch(
-    mut reader: Reader<Box<dyn Source>>,
-) -> Result<(Batch, Reader<Box<dyn Source>>), BackupError> {
+    mut reader: Reader<Box<dyn SeekableBackup>>,
+) -> Result<(Batch, Reader<Box<dyn SeekableBackup>>), BackupError> {
     let mut pending = PendingBatch::default();
     while !pending.is_full()
         && let Some(Item { key, value }) = reader.next()?

@@ -9,6 +9,9 @@ use prism_types::{JobId, Rejection};
 
 /// Bytes of contents and results after which a round takes no more proposals.
 const ROUND_BYTES: usize = 8 << 20;
+/// Bytes after which a round also postpones its tick and its controllers. The largest decision that
+/// warms records still fits between this size and the store's limit.
+const ROUND_BYTES_MAX: usize = 32 << 20;
 /// The approximate size of a job's key in a commit.
 const KEY_BYTES: u64 = 64;
 /// The approximate size of an agent's record. One command, such as a publication, can write thousands.
@@ -45,6 +48,10 @@ impl RoundOutcome {
 
     pub(super) fn is_full(&self) -> bool {
         self.bytes > ROUND_BYTES
+    }
+
+    pub(super) fn is_overfull(&self) -> bool {
+        self.bytes > ROUND_BYTES_MAX
     }
 
     pub(super) fn reserve(&mut self, command: &Command) {

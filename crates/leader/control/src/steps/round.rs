@@ -132,7 +132,7 @@ impl RoundRunner {
             let response = round.propose(request, self.config.node_lease);
             round.outcome.answers.push(response);
         }
-        if round.state.next_timer().is_some_and(|t| t <= now) {
+        if !round.outcome.is_overfull() && round.state.next_timer().is_some_and(|t| t <= now) {
             round.execute(
                 RoundStage::Maintenance,
                 &Command::Cluster(ClusterCommand::Tick),
@@ -216,6 +216,9 @@ impl<H: RoundHost> Round<'_, H> {
         let _timer = self.host.timer(RoundStage::Controller);
         let reconciled = self.host.reconcile(self.state, parent, self.now);
         for command in &reconciled.commands {
+            if self.outcome.is_overfull() {
+                return Some(self.now);
+            }
             if awaits_volume_removal(self.state, command) {
                 self.outcome.releases_volumes = true;
             } else if !self.execute(RoundStage::Controller, command) {

@@ -110,6 +110,18 @@ impl JobQuery {
             ..self.indexed.clone()
         };
         let needs_all = self.needs_all_matches(app).await;
+        if let Some(sort) = self.sort.filter(|_| !needs_all) {
+            let from_index = |state: &State| {
+                let positions = self.sorted(state, sort)?;
+                let counts = self.with_counts.then(|| state.job_counts(&any_state));
+                let counts = counts.flatten().unwrap_or_default();
+                Some(self.render(state, FoundJobs { positions, counts }, &view))
+            };
+            if let Some(page) = app.control.read(from_index).await {
+                return page;
+            }
+        }
+        let needs_all = needs_all || self.sort.is_some();
         let after = self.after.as_ref().map(|position| position.2);
         let mut scan = match (needs_all, self.with_counts) {
             (true, true) => JobScan::new(&any_state, self.order, None),
@@ -118,19 +130,15 @@ impl JobQuery {
         };
         let mut found = FoundJobs::default();
         let page = app.control.scan(|state, budget| {
-            if let Some(sort) = self.sort.filter(|_| !needs_all) {
-                found.positions = self.sorted(state, sort);
-            } else {
-                let flow = scan.page(state, budget, |job, _| {
-                    self.add(state, &job, &mut found);
-                    match !needs_all && found.positions.len() > self.limit {
-                        true => ControlFlow::Break(()),
-                        false => ControlFlow::Continue(()),
-                    }
-                });
-                if flow.is_continue() {
-                    return ControlFlow::Continue(());
+            let flow = scan.page(state, budget, |job, _| {
+                self.add(state, &job, &mut found);
+                match !needs_all && found.positions.len() > self.limit {
+                    true => ControlFlow::Break(()),
+                    false => ControlFlow::Continue(()),
                 }
+            });
+            if flow.is_continue() {
+                return ControlFlow::Continue(());
             }
             if self.with_counts && !needs_all {
                 found.counts = state.job_counts(&any_state).unwrap_or_default();
@@ -155,10 +163,11 @@ impl JobQuery {
         !self.filter.has_exact_labels() || !app.control.read(has_totals).await
     }
 
-    fn sorted(&self, state: &State, sort: JobSort) -> BTreeSet<JobPosition> {
+    /// Returns `None` if the index of the order has too few matches near the cursor.
+    fn sorted(&self, state: &State, sort: JobSort) -> Option<BTreeSet<JobPosition>> {
         let (ascending, after) = (self.order == ScanOrder::Ascending, self.after.as_ref());
-        let jobs = state.sorted_jobs(&self.indexed, sort, ascending, after, self.limit + 1);
-        jobs.iter().map(|job| sort.position(job)).collect()
+        let jobs = state.sorted_jobs(&self.indexed, sort, ascending, after, self.limit + 1)?;
+        Some(jobs.iter().map(|job| sort.position(job)).collect())
     }
 
     fn has_state(&self, state: JobState) -> bool {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use prism_agents::limits::BATCH_WARMED_BYTES;
 use prism_agents::{AgentChange, AgentCommand, RecordKey};
 use prism_types::{AgentId, Millis, Name, Reason, Rejection};
 
@@ -63,9 +64,9 @@ pub(crate) fn empty_namespace(d: &mut ChangeBuilder<'_>, name: &Name) {
 /// Deletes a batch of agents. The deletions do not see each other's changes, so one that overlaps an
 /// earlier one is left for a later batch.
 fn delete(d: &mut ChangeBuilder<'_>, agents: impl Iterator<Item = AgentId>) {
-    let mut touched = BTreeSet::new();
+    let (mut touched, mut warmed_bytes) = (BTreeSet::new(), 0);
     for id in agents.take(CHANGES_MAX) {
-        if d.changes.len() >= CHANGES_MAX {
+        if d.changes.len() >= CHANGES_MAX || warmed_bytes >= BATCH_WARMED_BYTES {
             return;
         }
         let Ok(decision) = prism_agents::decide(&d.state.agents, &AgentCommand::Delete(id), d.now)
@@ -78,6 +79,10 @@ fn delete(d: &mut ChangeBuilder<'_>, agents: impl Iterator<Item = AgentId>) {
             .filter_map(|change| change.key()?.agent())
             .collect();
         if touched.is_disjoint(&affected) {
+            let cold = affected
+                .iter()
+                .filter_map(|id| d.state.agents.cold_agent(*id));
+            warmed_bytes += cold.map(|agent| agent.bytes()).sum::<u64>();
             touched.extend(affected);
             super::accept(d, decision);
         }

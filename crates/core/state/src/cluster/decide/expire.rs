@@ -9,17 +9,19 @@ use prism_types::{
 
 use crate::access::decide::token;
 use crate::cluster::history::ADMINISTRATION_AGE_MIN;
-use crate::cluster::retention::RemainingJobs;
+use crate::cluster::retention::{RemainingJobs, SkippedJobs};
 use crate::decide::draft::ChangeBuilder;
 use crate::jobs::decide::any_dependencies::ActiveDependencies;
 use crate::jobs::decide::remove;
 use crate::{
-    AccessChange, Change, ClusterChange, Expiry, Job, Limits, NamespaceRecord, RemovedRecord,
-    Reply, Retention, RetentionRecord, State, Subject, Visibility,
+    AccessChange, Change, ClusterChange, Expiry, ExpiryCursor, Job, Limits, NamespaceRecord,
+    RemovedRecord, Reply, Retention, RetentionRecord, State, Subject, Visibility,
 };
 
 /// Minimum retention of a finished job, so that waiting clients can read its result.
 const RETENTION_MIN: Millis = Millis(5_000);
+/// The exempt cold jobs of a namespace that one command decodes. See [`State::advance_expiry`].
+const SKIPPED_MAX: usize = 2_000;
 /// Maximum number of tombstones per namespace.
 const TOMBSTONES_MAX: usize = 10_000;
 /// A cluster older than this when it gets its first policy was upgraded from a version that retained everything.
@@ -131,7 +133,15 @@ pub(crate) fn expire(d: &mut ChangeBuilder<'_>, expiry: &Expiry) -> Reply {
     Reply::Ok
 }
 
-fn expire_jobs(d: &mut ChangeBuilder<'_>, expiry: &Expiry) {
+impl State {
+    /// The cursor for the next [`crate::ClusterCommand::Expire`], once this one removes no more jobs. It
+    /// moves past a batch of exempt jobs, and returns to the start after the last of them.
+    pub fn advance_expiry(&self, expiry: &Expiry, now: TimeMs) -> ExpiryCursor {
+        expire_jobs(&mut ChangeBuilder::new(self, now), expiry)
+    }
+}
+
+fn expire_jobs(d: &mut ChangeBuilder<'_>, expiry: &Expiry) -> ExpiryCursor {
     let (state, now) = (d.state, d.now);
     let resident = state.index.cluster.footprints.by_namespace.keys().cloned();
     let names = BTreeSet::from_iter(resident.chain(state.cold_job_namespaces()));
@@ -144,9 +154,12 @@ fn expire_jobs(d: &mut ChangeBuilder<'_>, expiry: &Expiry) {
     let budgeted = namespaces.iter_mut().filter(|it| it.1.age.is_some());
     let share = fair_limit(budgeted.map(|it| it.2.memory()).collect(), expiry.budget.0);
     let needed = LazyCell::new(|| ActiveDependencies::of(state));
-    let mut keys = 0;
+    let (mut keys, mut cursor) = (0, ExpiryCursor::default());
     for (name, limits, mut remaining) in namespaces {
-        let mut failures = GroupFailures::default();
+        let earlier = expiry.cursor.0.get(name);
+        let mut skipped = earlier.cloned().unwrap_or_default();
+        remaining.skip(&skipped);
+        let mut failures = GroupFailures::after(&skipped);
         let share = limits.age.and(Some(share));
         let limits = Limits {
             age: limits.age.filter(|_| expiry.by_age),
@@ -176,15 +189,32 @@ fn expire_jobs(d: &mut ChangeBuilder<'_>, expiry: &Expiry) {
             Some(job)
         };
         // Exempt jobs stop counting too, or newer jobs would be removed in their place.
-        let mut by_finish = state.jobs_by_finish(name);
-        while let Some(job) = by_finish.next().and_then(|it| examine(&mut remaining, it)) {
+        let (mut by_finish, mut decoded) = (state.jobs_by_finish(name, skipped.last), 0);
+        while decoded < SKIPPED_MAX
+            && let Some(entry) = by_finish.next()
+            && let Some(job) = examine(&mut remaining, entry)
+        {
             remaining.exclude(job);
+            if !remaining.removed.contains(&job.id()) {
+                skipped.add(state, entry, job);
+                decoded += usize::from(state.cold_job(job.id()).is_some());
+            }
         }
-        while let Some(job) = (remaining.first_pinned()).and_then(|it| examine(&mut remaining, it))
+        // The counts are too high for a later job until all earlier ones have been examined.
+        while decoded < SKIPPED_MAX
+            && let Some(job) = (remaining.first_pinned()).and_then(|it| examine(&mut remaining, it))
         {
             remaining.exclude(job);
         }
+        skipped.failures = failures.exempted;
+        // The cursor must not pass a job whose removal has yet to be committed.
+        let next = match remaining.removed.is_empty() {
+            true => (decoded == SKIPPED_MAX).then_some(skipped),
+            false => earlier.cloned(),
+        };
+        cursor.0.extend(next.map(|it| (name.clone(), it)));
     }
+    cursor
 }
 
 /// Describes the first limit that is exceeded. `limits.age` and `share` are set only if they are.
@@ -217,7 +247,6 @@ fn is_held_for_home(job: &Job, now: TimeMs) -> bool {
 
 /// Tracks the failed group members retained in one namespace. Without them, the rest of a group
 /// would appear to have completed.
-#[derive(Default)]
 struct GroupFailures<'a> {
     has_others: BTreeMap<&'a Name, bool>,
     exempted: usize,
@@ -226,6 +255,13 @@ struct GroupFailures<'a> {
 impl<'a> GroupFailures<'a> {
     /// Limits retained failures, because a group that is used only as a label may never be rerun.
     const EXEMPT_MAX: usize = 1_000;
+
+    fn after(skipped: &SkippedJobs) -> Self {
+        Self {
+            has_others: BTreeMap::new(),
+            exempted: skipped.failures,
+        }
+    }
 
     fn try_exempt(&mut self, state: &'a State, job: &'a Job, now: TimeMs) -> bool {
         let has_failed =

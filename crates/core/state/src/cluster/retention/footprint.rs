@@ -268,10 +268,18 @@ impl State {
     pub(crate) fn jobs_by_finish<'a>(
         &'a self,
         namespace: &Name,
+        after: Option<(TimeMs, JobId)>,
     ) -> impl Iterator<Item = (TimeMs, JobId)> + use<'a> {
         let resident = self.resident_footprint(namespace).into_iter();
         let resident = resident.flat_map(|it| &it.finished).copied();
-        prism_cold::merge_sorted(resident, self.cold_jobs_by_finish(namespace))
+        let resident = resident.skip_while(move |it| Some(*it) <= after);
+        prism_cold::merge_sorted(resident, self.cold_jobs_by_finish(namespace, after))
+    }
+
+    /// Returns the size of a finished job's spec and results, without its files.
+    pub(crate) fn finished_job_size(&self, id: JobId) -> u64 {
+        let cold = self.cold_job(id).map(|it| it.size);
+        cold.unwrap_or_else(|| self.index.cluster.footprints.size(id))
     }
 
     /// Returns the number of finished jobs in a namespace that reference this file.

@@ -1,11 +1,11 @@
-//! Tracks what a namespace still retains while one command removes its finished jobs.
+//! Counts a namespace's remaining finished jobs, and their size, while one command removes some.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter::Peekable;
 
 use prism_types::{JobId, Name, TimeMs};
 
-use super::Footprints;
+use super::{Footprints, SkippedJobs};
 use crate::{DataFormat, Job, State};
 
 /// A namespace's finished jobs, excluding those that this command has removed or exempted.
@@ -46,10 +46,9 @@ impl PinnedJobs {
         pinned
     }
 
-    fn remove(&mut self, job: &Job) {
-        let entry = (job.record.finished.unwrap_or_default(), job.id());
+    fn remove(&mut self, entry: (TimeMs, JobId)) {
         if let Some(memory) = self.by_finish.remove(&entry) {
-            self.by_memory.remove(&(memory, job.id()));
+            self.by_memory.remove(&(memory, entry.1));
             self.bytes -= memory;
         }
     }
@@ -73,6 +72,17 @@ impl<'a> RemainingJobs<'a> {
             released: BTreeMap::new(),
             by_size: by_size.peekable(),
             pinned: can_cool.then(|| PinnedJobs::of(state, namespace)),
+        }
+    }
+
+    /// Excludes the jobs that earlier commands found exempt.
+    pub fn skip(&mut self, skipped: &SkippedJobs) {
+        self.jobs = self.jobs.saturating_sub(skipped.jobs);
+        self.bytes = self.bytes.saturating_sub(skipped.bytes());
+        while let Some(entry) = self.first_pinned().filter(|it| Some(*it) <= skipped.last)
+            && let Some(pinned) = &mut self.pinned
+        {
+            pinned.remove(entry);
         }
     }
 
@@ -118,10 +128,9 @@ impl<'a> RemainingJobs<'a> {
         let (state, id) = (self.state, job.id());
         self.excluded.insert(id);
         if let Some(pinned) = &mut self.pinned {
-            pinned.remove(job);
+            pinned.remove((job.record.finished.unwrap_or_default(), id));
         }
-        let cold = state.cold_job(id).map(|it| it.size);
-        let mut freed = cold.unwrap_or_else(|| state.index.cluster.footprints.size(id));
+        let mut freed = state.finished_job_size(id);
         for (sha, size) in Footprints::contents(&job.spec) {
             let released = self.released.entry(sha).or_default();
             *released += 1;

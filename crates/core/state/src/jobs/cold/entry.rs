@@ -30,6 +30,9 @@ impl ColdJob {
         terms.extend(spec.labels.iter().map(|(key, it)| JobTerm::Label(key, it)));
         terms.extend(self.owner.as_ref().map(JobTerm::Owner));
         terms.extend(
+            (self.owner.iter()).filter_map(|it| Some(JobTerm::Agent(it.agent.as_deref()?, it))),
+        );
+        terms.extend(
             self.job
                 .has_project_files()
                 .then_some(JobTerm::ProjectFiles),

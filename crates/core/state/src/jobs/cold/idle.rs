@@ -5,7 +5,7 @@ use prism_types::{JobId, TimeMs};
 use crate::{Job, State};
 
 /// A job with larger records stays in memory, because every read of it would decode them all.
-const COLD_BYTES_MAX: u64 = 256 << 10;
+pub(crate) const COLD_BYTES_MAX: u64 = 256 << 10;
 /// Upper estimates of the stored size of a task, a task's attempt history and a dependency.
 const TASK_BYTES: u64 = 12;
 const HISTORY_BYTES: u64 = 400;

@@ -50,37 +50,40 @@ pub fn cold_job_key(id: JobId) -> String {
     format!("{RECORDS}{id}")
 }
 
-/// `TIME ID` follows: the job's summary.
+/// The prefix of a namespace's index by finish time. A key adds that time and the job's ID, and its
+/// value is the job's summary.
 pub(crate) fn by_finish(namespace: &Name) -> String {
     format!("cold/job-f/{namespace}\0")
 }
 
-/// `SIZE ID` follows.
+/// The prefix of a namespace's index by size. A key adds the job's size and ID.
 pub(super) fn by_size(namespace: &Name) -> String {
     format!("cold/job-s/{namespace}\0")
 }
 
-/// The ID of a job that finished while it waited for `dependency` follows.
+/// The prefix of the jobs that finished while they waited for `dependency`. A key adds the job's ID.
 pub(super) fn waiting_for(dependency: JobId) -> String {
     format!("cold/job-w/{dependency}")
 }
 
-/// The size follows.
+/// The prefix of the total that counts a namespace's jobs with a file. The key adds the file's size.
 pub(super) fn file(sha256: &str, namespace: &Name) -> String {
     format!("{FILES}{sha256}\0{namespace}\0")
 }
 
-/// The number of jobs with an image digest.
+/// The key of the total that counts a namespace's jobs with an image digest.
 pub(super) fn image_digest(namespace: &Name, digest: &str) -> String {
     format!("cold/job-digest/{namespace}\0{digest}")
 }
 
-/// `NAMESPACE` follows: the number of jobs that ran on the node, with or without output files.
+/// The prefix of the totals that count the jobs that ran on a node, with or without output files. A key
+/// adds the namespace.
 pub(super) fn ran_on(node: NodeNo, has_outputs: bool) -> String {
     format!("cold/job-node/{:08x}{}", node.0, u8::from(has_outputs))
 }
 
-/// The bit length of the difference between a job's `time` and the time in its ID follows.
+/// The prefix of the totals that count jobs by how far their `time` is from the time in their ID. A key
+/// adds the bit length of that difference.
 pub(crate) fn skew(time: &str, is_later: bool) -> String {
     format!("cold/job-skew/{time}{}", u8::from(is_later))
 }
@@ -133,7 +136,10 @@ pub(crate) enum JobTerm<'a> {
     Name(&'a Name),
     Group(&'a Name),
     Label(&'a str, &'a str),
+    /// The owner's token and user. The agent is left out, because there can be millions.
     Owner(&'a OwnerRecord),
+    /// The agent that submitted the job, and the job's owner.
+    Agent(&'a str, &'a OwnerRecord),
     /// Uploaded directories or output files.
     ProjectFiles,
     /// The job's name, and a name in its `after` list.
@@ -154,14 +160,21 @@ impl JobTerm<'_> {
                 text if text.len() <= LABEL_LEN_MAX => format!("l{text}\0"),
                 text => format!("l{}\0", hex::encode(Sha256::digest(text))),
             },
-            Self::Owner(owner) => {
-                let fields = (owner.token, &owner.name, owner.user, &owner.agent);
-                format!("{}{}\0", Self::OWNERS, json(&fields))
-            }
+            Self::Owner(owner) => format!("{}{}\0", Self::OWNERS, owner_json(owner)),
+            Self::Agent(agent, owner) => format!("{}{}\0", agent_lists(agent), owner_json(owner)),
             Self::ProjectFiles => "p\0".to_owned(),
             Self::After(name, target) => format!("a{name}/{target}\0"),
         }
     }
+}
+
+/// The start of the names of an agent's lists. The closing quote ends the agent's name.
+fn agent_lists(agent: &str) -> String {
+    format!("e{}", json(&agent))
+}
+
+fn owner_json(owner: &OwnerRecord) -> String {
+    json(&(owner.token, &owner.name, owner.user))
 }
 
 fn json(value: &impl serde::Serialize) -> String {
@@ -248,15 +261,24 @@ impl JobList {
         Self::all(keys, &(term.prefix() + &namespace)).collect()
     }
 
-    /// The owner, for a list under [`JobTerm::OWNERS`].
+    /// The lists of the jobs that an agent submitted. The value of each is its owner.
+    pub fn of_agent<'a>(keys: &'a ColdKeys, agent: &str) -> impl Iterator<Item = Self> + use<'a> {
+        let name_len = json(&agent).len();
+        Self::all(keys, &agent_lists(agent)).map(move |mut list| {
+            list.value.drain(..name_len);
+            list
+        })
+    }
+
+    /// The owner without its agent, for a list under [`JobTerm::OWNERS`] or from [`Self::of_agent`].
     pub fn owner(&self, keys: &ColdKeys) -> Option<OwnerRecord> {
         let fields = serde_json::from_str(&self.value);
-        let (token, name, user, agent) = keys.or_fault(&self.prefix, fields)?;
+        let (token, name, user) = keys.or_fault(&self.prefix, fields)?;
         Some(OwnerRecord {
             token,
             name,
             user,
-            agent,
+            agent: None,
         })
     }
 }

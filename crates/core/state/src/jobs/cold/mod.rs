@@ -14,6 +14,7 @@ use prism_cold::merge_sorted;
 use prism_types::JobId;
 
 pub(crate) use entry::add_file_totals;
+pub(crate) use idle::COLD_BYTES_MAX;
 pub use record::ColdJob;
 use record::PackedJob;
 

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use prism_cold::{ColdRange, key_after, prefix_end};
 use prism_spec::ImageRef;
 use prism_types::{JobId, Name, NodeNo, TaskState, TimeMs};
 
@@ -24,7 +25,8 @@ impl State {
         TaskState::ALL.iter().map(total).collect()
     }
 
-    /// The owners of jobs, each with a job's namespace. Pairs may repeat.
+    /// The owners of jobs, each with a job's namespace. Pairs may repeat, and those of cold jobs name
+    /// no agent.
     pub fn job_owners(&self) -> Vec<(Name, OwnerRecord)> {
         let resident = self
             .resident_jobs()
@@ -94,8 +96,12 @@ impl State {
     pub(crate) fn cold_jobs_by_finish<'a>(
         &'a self,
         namespace: &Name,
+        after: Option<(TimeMs, JobId)>,
     ) -> impl DoubleEndedIterator<Item = (TimeMs, JobId)> + use<'a> {
-        let ranks = self.cold_ranks(&key::by_finish(namespace));
+        let prefix = key::by_finish(namespace);
+        let end = prefix_end(&prefix);
+        let start = after.map(|(at, id)| key_after(&key::ranked(&prefix, at.0, id)));
+        let ranks = self.cold_ranks(self.cold_keys.range(start.unwrap_or(prefix), end));
         ranks.map(|(at, id)| (TimeMs(at), id))
     }
 
@@ -104,15 +110,15 @@ impl State {
         &'a self,
         namespace: &Name,
     ) -> impl DoubleEndedIterator<Item = (u64, JobId)> + use<'a> {
-        self.cold_ranks(&key::by_size(namespace))
+        self.cold_ranks(self.cold_keys.prefix(&key::by_size(namespace)))
     }
 
     fn cold_ranks<'a>(
         &'a self,
-        prefix: &str,
+        range: ColdRange<'a>,
     ) -> impl DoubleEndedIterator<Item = (u64, JobId)> + use<'a> {
         let keys = &self.cold_keys;
-        (keys.prefix(prefix)).filter_map(|(key, _)| key::rank_of(keys, &key))
+        range.filter_map(|(key, _)| key::rank_of(keys, &key))
     }
 
     /// The number of cold jobs with a file, in one namespace or in all.
@@ -152,7 +158,7 @@ impl State {
     /// The latest time at which a cold job was created, started or finished.
     pub(crate) fn latest_cold_job_time(&self) -> Option<TimeMs> {
         let finished = (self.cold_job_namespaces())
-            .filter_map(|name| Some(self.cold_jobs_by_finish(&name).next_back()?.0));
+            .filter_map(|name| Some(self.cold_jobs_by_finish(&name, None).next_back()?.0));
         let stepped = key::last_number(&self.cold_keys, key::CLOCK_STEPS);
         finished.chain(stepped.map(TimeMs)).max()
     }

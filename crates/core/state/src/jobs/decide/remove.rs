@@ -7,6 +7,7 @@ use prism_types::{JobId, Reason, Rejection};
 use super::any_dependencies::ActiveDependencies;
 use crate::cluster::retention::Footprints;
 use crate::decide::draft::ChangeBuilder;
+use crate::jobs::cold::COLD_BYTES_MAX;
 use crate::{
     Action, Change, ClusterChange, Job, JobChange, RemovedKind, RemovedRecord, Reply,
     ScheduleRecordChange, State, StoredJob, Subject,
@@ -18,6 +19,8 @@ pub(crate) const BATCH_KEYS_MAX: u64 = 20_000;
 /// The usual number of cold keys of a job. Resident jobs are charged too, so that a batch does not
 /// depend on which jobs have cooled.
 const COLD_KEYS: u64 = 8;
+/// The bytes of a job that count as one more key, because removing a cold job warms it first.
+const BYTES_PER_KEY: u64 = 1 << 10;
 
 pub(crate) fn on_request(d: &mut ChangeBuilder<'_>, id: JobId) -> Result<Reply, Rejection> {
     let job = d.require_job(id)?;
@@ -83,7 +86,8 @@ pub(crate) fn without_tombstone(d: &mut ChangeBuilder<'_>, job: &Job) -> u64 {
             .into_iter()
             .map(|node| Action::RemoveLogs { node, id }),
     );
-    let keys = stored.key_count() + COLD_KEYS;
+    let size = d.state.finished_job_size(job.id()).min(COLD_BYTES_MAX);
+    let keys = stored.key_count() + COLD_KEYS + size / BYTES_PER_KEY;
     d.push(JobChange::Removed(stored));
     keys
 }

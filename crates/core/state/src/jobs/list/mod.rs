@@ -21,7 +21,7 @@ use crate::State;
 
 const ALL_IDS: RangeInclusive<JobId> = JobId(Id(0))..=JobId(Id(u128::MAX));
 
-type Ordered<'a, T> = Box<dyn DoubleEndedIterator<Item = T> + 'a>;
+type AscendingIter<'a, T> = Box<dyn DoubleEndedIterator<Item = T> + 'a>;
 
 /// Converts a range of IDs, unless it is empty.
 pub(super) fn inclusive(ids: &impl RangeBounds<JobId>) -> Option<RangeInclusive<JobId>> {
@@ -39,7 +39,7 @@ pub(super) fn inclusive(ids: &impl RangeBounds<JobId>) -> Option<RangeInclusive<
 }
 
 /// Merges ascending sequences in a balanced tree.
-fn merge_all<'a, T: Ord + 'a>(mut parts: Vec<Ordered<'a, T>>) -> Ordered<'a, T> {
+fn merge_all<'a, T: Ord + 'a>(mut parts: Vec<AscendingIter<'a, T>>) -> AscendingIter<'a, T> {
     if parts.len() < 2 {
         return parts.pop().unwrap_or_else(|| Box::new(std::iter::empty()));
     }

@@ -7,7 +7,7 @@ use prism_cold::merge_sorted;
 use prism_spec::after_target;
 use prism_types::{JobId, Name};
 
-use super::{ALL_IDS, JobSummary, Ordered, inclusive};
+use super::{ALL_IDS, AscendingIter, JobSummary, inclusive};
 use crate::jobs::cold::key::{JobList, JobTerm};
 use crate::{Job, State};
 
@@ -32,7 +32,7 @@ impl State {
         resident: Option<&'a BTreeSet<JobId>>,
         lists: &[JobList],
         ids: &impl RangeBounds<JobId>,
-    ) -> Ordered<'a, JobSummary> {
+    ) -> AscendingIter<'a, JobSummary> {
         let Some(ids) = inclusive(ids) else {
             return Box::new(std::iter::empty());
         };
@@ -48,7 +48,7 @@ impl State {
         namespace: &Name,
         name: &Name,
         ids: impl RangeBounds<JobId>,
-    ) -> Ordered<'_, JobSummary> {
+    ) -> AscendingIter<'_, JobSummary> {
         let lists = JobList::of(&self.cold_keys, JobTerm::Name(name), Some(namespace));
         self.listed(self.named_ids(namespace, name), &lists, &ids)
     }
@@ -59,7 +59,7 @@ impl State {
         namespace: &Name,
         group: &Name,
         ids: impl RangeBounds<JobId>,
-    ) -> Ordered<'_, JobSummary> {
+    ) -> AscendingIter<'_, JobSummary> {
         let lists = JobList::of(&self.cold_keys, JobTerm::Group(group), Some(namespace));
         self.listed(self.group_ids(namespace, group), &lists, &ids)
     }

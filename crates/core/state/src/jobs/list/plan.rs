@@ -5,7 +5,7 @@ use std::ops::{Range, RangeInclusive};
 
 use prism_types::{JobId, Name};
 
-use super::{JobFilter, JobSummary, Ordered};
+use super::{AscendingIter, JobFilter, JobSummary};
 use crate::State;
 use crate::jobs::cold::key::{self, JobList, JobTerm};
 
@@ -66,12 +66,15 @@ impl<'a> JobPlan<'a> {
             let values = BTreeSet::from_iter(values).into_iter();
             Vec::from_iter(values.flat_map(|value| self.lists_of(JobTerm::Label(key, value))))
         }));
-        if filter.owner.is_some() {
+        if let Some(text) = &filter.owner {
             let is_owner = |list: &JobList| {
                 (list.owner(keys)).is_some_and(|owner| filter.matches_owner(self.state, &owner))
             };
-            let all = JobList::all(keys, JobTerm::OWNERS);
-            indexes.push(all.filter(|it| self.accepts(it) && is_owner(it)).collect());
+            let by_token = JobList::all(keys, JobTerm::OWNERS).filter(is_owner);
+            // A job whose token or user matches too is already in those lists.
+            let by_agent = JobList::of_agent(keys, text).filter(|it| !is_owner(it));
+            let lists = by_token.chain(by_agent);
+            indexes.push(lists.filter(|it| self.accepts(it)).collect());
         }
         if filter.has_project_files {
             indexes.push(self.lists_of(JobTerm::ProjectFiles));
@@ -159,8 +162,8 @@ impl<'a> JobPlan<'a> {
     }
 
     /// The cold jobs that may match, in ID order, each with whether it does.
-    pub fn candidates(self, ids: &RangeInclusive<JobId>) -> Ordered<'a, (JobSummary, bool)> {
-        let (jobs, is_listed): (Ordered<'a, JobSummary>, bool) = match self.few_finished() {
+    pub fn candidates(self, ids: &RangeInclusive<JobId>) -> AscendingIter<'a, (JobSummary, bool)> {
+        let (jobs, is_listed): (AscendingIter<'a, JobSummary>, bool) = match self.few_finished() {
             Some(mut jobs) => {
                 jobs.retain(|job| ids.contains(&job.id));
                 (Box::new(jobs.into_iter()), false)

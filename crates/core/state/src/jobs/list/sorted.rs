@@ -7,13 +7,17 @@ use prism_cold::prefix_end;
 use prism_types::{JobId, Name};
 
 use super::plan::JobPlan;
-use super::{ALL_IDS, JobFilter, JobSummary, Ordered, inclusive, merge_all};
+use super::{ALL_IDS, AscendingIter, JobFilter, JobSummary, inclusive, merge_all};
 use crate::State;
 use crate::jobs::cold::key::{self, JobClass, JobList, JobTerm};
 
-/// Up to this many cold jobs are read and sorted. Above it, the index of the order has enough
-/// matches to fill a page soon.
+/// Up to this many cold jobs are read and sorted. Above it, the index of the order is walked.
 const SORTED_MAX: u64 = 10_000;
+/// The jobs that a walk may decode, besides [`WALKED_PER_MATCH`] for each one that it must return.
+const DECODED_MAX: usize = 2_000;
+/// The same for a filter that needs only the summaries in the index.
+const SUMMARIES_MAX: usize = 20_000;
+const WALKED_PER_MATCH: usize = 5;
 
 /// The field by which a list is sorted. The ID breaks ties.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,6 +50,9 @@ impl JobSort {
 
 impl State {
     /// The first `limit` matching jobs that follow `after` in the given order.
+    ///
+    /// Returns `None` if the matches are too sparse in that order to find them in one read. The caller
+    /// must then page through [`State::job_candidates`].
     pub fn sorted_jobs(
         &self,
         filter: &JobFilter,
@@ -53,7 +60,7 @@ impl State {
         ascending: bool,
         after: Option<&JobPosition>,
         limit: usize,
-    ) -> Vec<JobSummary> {
+    ) -> Option<Vec<JobSummary>> {
         let follows = |job: &JobSummary| {
             let side = if ascending {
                 Ordering::Greater
@@ -74,15 +81,26 @@ impl State {
                 ascending,
                 after,
             };
-            let cold = walk.jobs(sort).filter(follows);
-            jobs.extend(cold.filter(|job| plan.matches(job, false)).take(limit));
+            let budget = match filter.record_conditions() {
+                0 => SUMMARIES_MAX,
+                _ => DECODED_MAX,
+            };
+            let mut cold = walk.jobs(sort).filter(follows);
+            let walked = cold
+                .by_ref()
+                .take(budget.saturating_add(limit.saturating_mul(WALKED_PER_MATCH)));
+            let found = Vec::from_iter(walked.filter(|job| plan.matches(job, false)).take(limit));
+            if found.len() < limit && cold.next().is_some() {
+                return None;
+            }
+            jobs.extend(found);
         }
         jobs.sort_by_cached_key(|job| sort.position(job));
         if !ascending {
             jobs.reverse();
         }
         jobs.truncate(limit);
-        jobs
+        Some(jobs)
     }
 }
 
@@ -107,10 +125,10 @@ struct SortedWalk<'a> {
     after: Option<&'a JobPosition>,
 }
 
-type Directed<'a, T> = Box<dyn Iterator<Item = T> + 'a>;
+type DirectedIter<'a, T> = Box<dyn Iterator<Item = T> + 'a>;
 
 impl<'a> SortedWalk<'a> {
-    fn jobs(self, sort: JobSort) -> Directed<'a, JobSummary> {
+    fn jobs(self, sort: JobSort) -> DirectedIter<'a, JobSummary> {
         match sort {
             JobSort::Name => self.by_name(),
             JobSort::Finished => self.by_finish(),
@@ -119,7 +137,7 @@ impl<'a> SortedWalk<'a> {
         }
     }
 
-    fn directed<T: 'a>(self, items: Ordered<'a, T>) -> Directed<'a, T> {
+    fn directed<T: 'a>(self, items: AscendingIter<'a, T>) -> DirectedIter<'a, T> {
         match self.ascending {
             true => Box::new(items),
             false => Box::new(items.rev()),
@@ -142,7 +160,7 @@ impl<'a> SortedWalk<'a> {
         }
     }
 
-    fn tied(self, lists: &[JobList], number: u64, text: &str) -> Ordered<'a, JobSummary> {
+    fn tied(self, lists: &[JobList], number: u64, text: &str) -> AscendingIter<'a, JobSummary> {
         match self
             .tied_ids(number, text)
             .map(|it| self.plan.narrowed(&it))
@@ -165,7 +183,7 @@ impl<'a> SortedWalk<'a> {
         self.bounds(prefix, self.after.map(|it| key::ranked(prefix, it.0, it.2)))
     }
 
-    fn by_name(self) -> Directed<'a, JobSummary> {
+    fn by_name(self) -> DirectedIter<'a, JobSummary> {
         let (plan, keys) = (self.plan, &self.plan.state.cold_keys);
         if let Some(Ok(name)) = plan.filter.name.as_deref().map(str::parse::<Name>) {
             let lists = plan.lists_of(JobTerm::Name(&name));
@@ -188,10 +206,10 @@ impl<'a> SortedWalk<'a> {
         Box::new(names.flat_map(move |same| self.directed(self.tied(&same, 0, &same[0].value))))
     }
 
-    fn by_finish(self) -> Directed<'a, JobSummary> {
+    fn by_finish(self) -> DirectedIter<'a, JobSummary> {
         let (plan, keys) = (self.plan, &self.plan.state.cold_keys);
         let period = plan.filter.finished.clone().unwrap_or(0..u64::MAX);
-        let read = |namespace| -> Ordered<'a, _> {
+        let read = |namespace| -> AscendingIter<'a, _> {
             let prefix = key::by_finish(namespace);
             let (start, end) = self.ranked_bounds(&prefix);
             let start = start.max(key::numbered(&prefix, period.start));
@@ -208,7 +226,7 @@ impl<'a> SortedWalk<'a> {
         index: &str,
         usual: u64,
         is_indexed: fn(JobClass) -> bool,
-    ) -> Directed<'a, JobSummary> {
+    ) -> DirectedIter<'a, JobSummary> {
         let (plan, keys) = (self.plan, &self.plan.state.cold_keys);
         let (indexed, others): (Vec<_>, Vec<_>) =
             (plan.lists.iter().cloned()).partition(|list| is_indexed(list.class));

@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use prism_cold::{ColdKeys, ColdRange};
 use prism_types::{JobId, JobState, Name, TaskState, TimeMs};
 
-use super::{Ordered, merge_all};
+use super::{AscendingIter, merge_all};
 use crate::Job;
 use crate::jobs::cold::key::{self, JobList};
 
@@ -95,7 +95,7 @@ impl JobSummary {
     }
 
     /// The summaries in a range of an index.
-    pub(super) fn read<'a>(keys: &'a ColdKeys, range: ColdRange<'a>) -> Ordered<'a, Self> {
+    pub(super) fn read<'a>(keys: &'a ColdKeys, range: ColdRange<'a>) -> AscendingIter<'a, Self> {
         Box::new(range.filter_map(|(key, value)| Self::decode(keys, &key, &value)))
     }
 
@@ -104,7 +104,7 @@ impl JobSummary {
         keys: &'a ColdKeys,
         lists: &[JobList],
         ids: &RangeInclusive<JobId>,
-    ) -> Ordered<'a, Self> {
+    ) -> AscendingIter<'a, Self> {
         let read = |list: &JobList| Self::read(keys, key::with_ids(keys, &list.prefix, ids));
         merge_all(lists.iter().map(read).collect())
     }

@@ -143,11 +143,12 @@ fn retention_removes_cold_jobs_in_batches() {
 #[test]
 fn long_lists_are_sorted_from_indexes() {
     let mut w = world();
-    for n in 0..12_000_u32 {
+    for n in 0..12_200_u32 {
         let mut spec = array(if n % 2_000 == 0 { n / 2_000 + 2 } else { 1 });
         (spec.retries, spec.namespace) = (0, name(TEAMS[usize::from(n % 11 == 0)]));
         spec.name = name(["load", "load-more", "a", "z"][(n % 3_000).min(3) as usize]);
         spec.labels.insert("tier".into(), (n % 2).to_string());
+        spec.labels.insert("late".into(), (n >= 2_100).to_string());
         let number = next(&mut w);
         let id = w.submit(number, spec);
         if n % 3_001 == 0 {
@@ -170,4 +171,92 @@ fn long_lists_are_sorted_from_indexes() {
     let before = w.state.cold_reads();
     pages(&w.state, &JobFilter::default(), 7);
     assert!(w.state.cold_reads() - before < 3_000);
+
+    // More jobs match than are sorted in memory, but none of the first in this order does.
+    let late = JobFilter {
+        labels: vec![("late".into(), vec!["true".into()])],
+        ..JobFilter::default()
+    };
+    let first = |ascending| (w.state).sorted_jobs(&late, JobSort::Finished, ascending, None, 7);
+    assert_eq!(first(true), None);
+    assert_eq!(first(false).map(|page| page.len()), Some(7));
+}
+
+fn keep_one_job(w: &mut World) {
+    let rule = Retention {
+        jobs: Some(1),
+        ..Retention::default()
+    };
+    let name = name(TEAMS[0]);
+    w.ok(ClusterCommand::SetRetention { name, rule });
+    w.advance(60_000);
+    w.cool_all();
+}
+
+#[test]
+fn retention_passes_exempt_jobs_in_batches() {
+    let mut w = world();
+    let mut expiry = expiry();
+    for count in 0..2_103 {
+        let n = next(&mut w);
+        let id = cancel(&mut w, n, array(1));
+        expiry.in_use.extend((count < 2_100).then_some(id));
+    }
+    keep_one_job(&mut w);
+    for jobs in [2_103, 2_101] {
+        w.ok(ClusterCommand::Expire(expiry.clone()));
+        assert_eq!(w.state.job_count(), jobs);
+        expiry.cursor = w.state.advance_expiry(&expiry, w.now).into();
+    }
+    assert_eq!(*expiry.cursor, ExpiryCursor::default());
+}
+
+#[test]
+fn retention_warms_a_bounded_size_of_large_jobs() {
+    let mut w = world();
+    for _ in 0..120 {
+        let (n, env) = (
+            next(&mut w),
+            [("DATA".to_owned(), "x".repeat(200 << 10))].into(),
+        );
+        cancel(&mut w, n, JobSpec { env, ..array(1) });
+    }
+    keep_one_job(&mut w);
+    w.expire();
+    assert!(w.state.job_count() > 10);
+    w.expire();
+    assert_eq!(w.state.job_count(), 1);
+}
+
+#[test]
+fn the_jobs_of_an_agent_are_found_without_reading_those_of_others() {
+    let reads = [10, 300].map(|agents| {
+        let mut w = world();
+        for agent in 0..agents {
+            let n = next(&mut w);
+            let id = cancel(&mut w, n, array(1));
+            let owner = OwnerRecord {
+                token: TokenId(Id(1)),
+                name: "deployer".into(),
+                user: None,
+                agent: Some(format!("agent:chat/{agent}").into()),
+            };
+            (w.state).apply(&[Change::Access(AccessChange::Owner(id.0, owner))]);
+        }
+        let cool = ColdCommand::Cool(CoolingPolicy::IMMEDIATE).into();
+        let cooled = decide(&w.state, &cool, w.now).expect("accepted");
+        w.state.apply(&cooled.changes);
+        let before = w.state.cold_reads();
+        for (owner, jobs) in [("agent:chat/1", 1), ("deployer", agents)] {
+            let filter = JobFilter {
+                owner: Some(owner.to_owned()),
+                ..JobFilter::default()
+            };
+            let counts = w.state.job_counts(&filter).expect("totals");
+            assert_eq!(counts[&JobState::Cancelled], jobs);
+        }
+        assert_eq!(w.state.job_owners().len(), 1);
+        w.state.cold_reads() - before
+    });
+    assert_eq!(reads[0], reads[1]);
 }

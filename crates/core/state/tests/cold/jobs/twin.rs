@@ -58,9 +58,12 @@ pub(super) fn filters(time: u64) -> Vec<JobFilter> {
 pub(super) fn pages(state: &State, filter: &JobFilter, limit: usize) -> Vec<Vec<JobSummary>> {
     let mut pages = Vec::new();
     for (sort, ascending) in SORTS.into_iter().flat_map(|it| [(it, true), (it, false)]) {
-        let first = state.sorted_jobs(filter, sort, ascending, None, limit);
+        let first = state
+            .sorted_jobs(filter, sort, ascending, None, limit)
+            .expect("dense matches");
         let last = first.last().map(|job| sort.position(job));
-        pages.push(state.sorted_jobs(filter, sort, ascending, last.as_ref(), limit));
+        let second = state.sorted_jobs(filter, sort, ascending, last.as_ref(), limit);
+        pages.push(second.expect("dense matches"));
         pages.push(first);
     }
     pages.push(state.matching_jobs(filter, ..).rev().take(limit).collect());
@@ -165,13 +168,13 @@ fn job_spec([a, b, c]: [u8; 3]) -> JobSpec {
 }
 
 /// Two states that get the same commands.
-struct Twins {
+struct WorldPair {
     hot: World,
     cold: World,
     submitted: u64,
 }
 
-impl Twins {
+impl WorldPair {
     fn send(&mut self, command: impl Into<Command>, user: Option<u8>) {
         let origin = user.map(|user| Origin {
             actor: Actor::Token {
@@ -308,7 +311,7 @@ proptest! {
         steps in prop::collection::vec((0u8..16, any::<[u8; 3]>()), 1..80),
         cool_every in 1usize..5,
     ) {
-        let mut twins = Twins { hot: world(), cold: world(), submitted: 0 };
+        let mut twins = WorldPair { hot: world(), cold: world(), submitted: 0 };
         let middle = twins.hot.now.after(Millis(steps.len() as u64 * 1_000));
         for (n, (op, arguments)) in steps.into_iter().enumerate() {
             twins.step(op, arguments);

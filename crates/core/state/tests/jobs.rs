@@ -94,6 +94,35 @@ fn failed_tasks_back_off_until_retries_are_exhausted() {
     assert_eq!(w.results(job)[0].attempt, 3);
 }
 
+#[test]
+fn a_task_with_unsaved_files_keeps_its_exit_status_and_is_not_retried() {
+    let mut w = World::new(1, 2);
+    let (job, mut report) = (w.submit(1, array(1)), success());
+    report.add_detail("an earlier note");
+    report.fail_late(LateFailure::Unsaved, "the disk is full");
+    w.place(job, 0, [0]);
+    w.finish(job, 0, 0, report);
+    w.check();
+    assert_eq!(w.task(job, 0).state, TaskState::Failed);
+    assert_eq!(w.job_state(job), JobState::Failed);
+    let results = w.results(job);
+    assert_eq!(results[0].report.exit, ExitStatus::Code(0));
+    assert_eq!(results[0].report.failure(), Some(Reason::Internal));
+    assert_eq!(results[0].reason, Some(Reason::Internal));
+}
+
+#[test]
+fn a_task_with_unusable_work_is_retried() {
+    let mut w = World::new(1, 2);
+    let (job, mut report) = (w.submit(1, array(1)), success());
+    report.fail_late(LateFailure::Unusable, "its last model call failed");
+    w.place(job, 0, [0]);
+    w.finish(job, 0, 0, report);
+    w.check();
+    assert_eq!(w.task(job, 0).state, TaskState::Retrying);
+    assert_eq!(w.task(job, 0).reason, Some(Reason::Invalid));
+}
+
 /// The next leader's clock may be an hour behind, which must not delay pending timers.
 #[test]
 fn latest_time_is_derived_from_pending_timers() {

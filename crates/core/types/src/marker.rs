@@ -58,6 +58,10 @@ markers! {
     MaybeMissing = "may be missing",
     /// Output or files could not be stored.
     NotSaved = "could not be kept",
+    /// Starts the detail of a [`crate::LateFailure::Unsaved`].
+    FilesUnsaved = "the program exited with status 0, but saving its files failed: ",
+    /// Starts the detail of a [`crate::LateFailure::Unusable`].
+    WorkUnusable = "the program exited with status 0, but its work is unusable: ",
     /// Ends a note that early output was dropped.
     LogTruncated = "were not kept (log limit)",
     /// Starts a note about output files.

@@ -77,7 +77,7 @@ pub enum StopCause {
 /// The report of one run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RunReport {
-    /// The exit status.
+    /// The exit status. After a [`crate::LateFailure`], see [`Self::program_exit`].
     pub exit: ExitStatus,
     /// Why the run was stopped, if it was.
     pub cause: StopCause,
@@ -139,6 +139,9 @@ impl RunReport {
 
     /// Why the run failed, or `None` if it succeeded.
     pub fn failure(&self) -> Option<Reason> {
+        if let Some(late) = self.late_failure() {
+            return Some(late.reason());
+        }
         match (self.cause, self.exit) {
             (StopCause::OutOfMemory, _) => Some(Reason::OutOfMemory),
             (StopCause::DiskExceeded, _) => Some(Reason::DiskExceeded),

@@ -131,7 +131,8 @@ fn error_tail(report: &mut RunReport, tail_of: impl Fn(Stream) -> String) -> Str
 pub(crate) fn detect_allocation_failure(outcome: &mut TaskOutcome) {
     let report = &mut outcome.report;
     let error_line = find_error_line(split_tail(&outcome.tail, report.notes).0);
-    if report.cause == StopCause::None && is_allocation_error(error_line) {
+    let has_failed_itself = report.cause == StopCause::None && report.late_failure().is_none();
+    if has_failed_itself && is_allocation_error(error_line) {
         report.cause = StopCause::OutOfMemory;
         let error_line = &error_line[..error_line.floor_char_boundary(200)];
         report.add_detail(&format!(

@@ -8,7 +8,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use prism_runtime::Volume;
-use prism_types::{ExitStatus, RunReport};
+use prism_types::{LateFailure, RunReport};
 
 /// Copies replacements to their volumes before the scratch directory is removed. The task fails if
 /// that fails. Blocking.
@@ -18,10 +18,7 @@ pub(crate) fn copy_back(scratch: &Path, report: &mut RunReport) {
         return;
     }
     if let Err(error) = copy_replacements(&links, &scratch.join("work")) {
-        report.add_detail(&error.to_string());
-        if report.exit == ExitStatus::Code(0) {
-            report.exit = ExitStatus::Code(1);
-        }
+        report.fail_late(LateFailure::Unsaved, &error.to_string());
     }
 }
 

@@ -31,12 +31,12 @@ prismctl job files it -d got; same "$(cat got/a)" 2"#,
 
 #[test]
 #[long]
-fn a_link_out_of_the_sandbox_is_refused() {
+fn a_link_out_of_the_sandbox_is_skipped() {
     bash(
         r#"echo of-the-host > ~/mine
-fails 'outputs: "a" is a link' job 'outputs: [a]' "command: ln -s $HOME/mine a"
-fails 'outputs: "a" is a link' job 'outputs: [a/mine]' "command: ln -s $HOME a"
-fails 'is a link' job 'outputs: [a]' 'command: ln -s ../etc/passwd a'
+job 'outputs: [a, b]' "command: ln -s $HOME/mine a; touch b" 2> said; grep 'a link to' said
+job 'outputs: [a/mine, b]' "command: ln -s $HOME a; touch b" 2> said; grep 'a link to' said
+job 'outputs: [a, b]' 'command: ln -s ../etc/passwd a; touch b' 2> said; grep skipped said
 job 'outputs: [a, b]' 'command: ln -s pruned a; touch b' 2> said; grep 'a link to "pruned"' said
 fails outputs job 'outputs: [../a]' 'command: ls'
 ends 1 grep -rs of-the-host . $XDG_STATE_HOME/prism/cache"#,

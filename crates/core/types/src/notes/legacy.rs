@@ -31,6 +31,8 @@ const MARKERS: &[(MessageMarker, RunNote)] = &[
     (MessageMarker::ForeignOwner, RunNote::ForeignOwner),
     (MessageMarker::ForeignFiles, RunNote::ForeignOwner),
     (MessageMarker::ProgramNotFound, RunNote::ProgramNotFound),
+    (MessageMarker::FilesUnsaved, RunNote::FilesUnsaved),
+    (MessageMarker::WorkUnusable, RunNote::WorkUnusable),
 ];
 
 impl RunReport {

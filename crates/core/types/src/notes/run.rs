@@ -93,13 +93,17 @@ notes! {
     BackgroundOutput = "background_output",
     /// Prism refused a model call, for example because a budget was spent.
     ModelCallRefused = "model_call_refused",
+    /// The program exited with status 0, and the run failed because its files were not saved.
+    FilesUnsaved = "files_unsaved",
+    /// The program exited with status 0, and the run failed because its work cannot be used.
+    WorkUnusable = "work_unusable",
 }
 
-const _: () = assert!(RunNote::ALL.len() <= u32::BITS as usize);
+const _: () = assert!(RunNote::ALL.len() <= u64::BITS as usize);
 
 /// A set of [`RunNote`]s, serialized as a list of names. Unknown names are skipped.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-pub struct RunNotes(u32);
+pub struct RunNotes(u64);
 
 impl RunNotes {
     /// The empty set.

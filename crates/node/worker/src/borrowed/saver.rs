@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use prism_protocol::TaskOutcome;
-use prism_types::{ExitStatus, JobId, RunNote, TaskRef};
+use prism_types::{JobId, LateFailure, RunNote, TaskRef};
 
 use super::Departure;
 use super::upload::Upload;
@@ -173,8 +173,6 @@ fn save(
 pub fn mark_unsaved(outcome: &mut TaskOutcome, error: &io::Error) {
     let report = &mut outcome.report;
     let text = format!("the borrowed node could not save the logs and outputs: {error}");
-    report.add_note(RunNote::NotSaved, &text);
-    if report.exit == ExitStatus::Code(0) {
-        report.exit = ExitStatus::Code(1);
-    }
+    report.notes.insert(RunNote::NotSaved);
+    report.fail_late(LateFailure::Unsaved, &text);
 }

@@ -6,7 +6,7 @@ use std::io;
 use prism_meter_hub::RunUsage;
 use prism_protocol::TaskOutcome;
 use prism_types::model::ModelSpend;
-use prism_types::{ExitStatus, MessageMarker, Reason, RunNote};
+use prism_types::{LateFailure, MessageMarker, Reason, RunNote};
 use serde_json::{Map, Value};
 
 use super::{RESULT_MAX, beam};
@@ -59,10 +59,8 @@ pub fn add_model_usage(
         // A partial cost would rank the beam as the cheapest. Only a failed beam can run again.
         if expected.has_metered_objective() && report.failure().is_none() {
             let why = why.replace(char::is_control, " ");
-            report.exit = ExitStatus::Code(1);
-            report.add_detail(&format!(
-                "the program exited with status 0, but it has no {COST_FIELD} or {TOKENS_FIELD}, because {why}"
-            ));
+            let why = format!("it has no {COST_FIELD} or {TOKENS_FIELD}, because {why}");
+            report.fail_late(LateFailure::Unusable, &why);
         }
         let printed = outcome.result.as_deref().and_then(without_totals);
         outcome.result = printed.or(outcome.result.take());

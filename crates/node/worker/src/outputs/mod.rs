@@ -13,7 +13,7 @@ use prism_background::node_conditions;
 use prism_fs::{entries, private_dir, replace};
 use prism_spec::{ContentRange, JobSpec, Manifest, Outputs, limits};
 use prism_types::{
-    ConditionKind, ExitStatus, JobId, MessageMarker, Name, Reason, RunNote, RunReport, TaskRef,
+    ConditionKind, JobId, LateFailure, MessageMarker, Name, Reason, RunNote, RunReport, TaskRef,
 };
 use serde::{Deserialize, Serialize};
 
@@ -75,6 +75,8 @@ pub(crate) fn save(shared: &WorkerShared, task: TaskRef, scratch: &Path, report:
         // A beam that was stopped or timed out may still be the best.
         None | Some(Reason::Cancelled | Reason::Timeout) => {}
         Some(Reason::StartFailed) => return,
+        // The work is finished, and no retry will write these files again.
+        Some(_) if report.late_failure() == Some(LateFailure::Unsaved) => {}
         Some(_) if rule.outputs.on_failure => {}
         Some(_) => return,
     }
@@ -100,17 +102,15 @@ pub(crate) fn save(shared: &WorkerShared, task: TaskRef, scratch: &Path, report:
         );
     }
     if !manifest.refused.is_empty() {
-        report.add_note(
-            RunNote::OutputFiles,
+        report.notes.insert(RunNote::OutputFiles);
+        report.fail_late(
+            LateFailure::Unsaved,
             &format!(
                 "{prefix}{}",
                 manifest.refused.join("; "),
                 prefix = MessageMarker::OutputFiles
             ),
         );
-        if report.exit == ExitStatus::Code(0) {
-            report.exit = ExitStatus::Code(1);
-        }
     }
     if let Err(e) = upload(&shared.config, task.job, &manifest_name(task)) {
         report.add_note(

@@ -45,8 +45,8 @@ fn resolve(root: &Path, path: &Path, links: &mut u32) -> Option<PathBuf> {
     Some(resolved)
 }
 
-/// Records a symlink to a file that the task did not write. Within the task's directory this is no
-/// failure: trackers link to project files, and checkpoints get pruned.
+/// Records a symlink to a file that the task did not write. This is no failure: trackers link to
+/// project files and volumes, and checkpoints get pruned.
 fn record_dangling_link(manifest: &mut Manifest, path: &Path, target: &Path) {
     let absolute = Path::new(TASK_DIR).join(path).with_file_name(target);
     let step = |depth: usize, part| match part {
@@ -57,11 +57,11 @@ fn record_dangling_link(manifest: &mut Manifest, path: &Path, target: &Path) {
         .strip_prefix(TASK_DIR)
         .ok()
         .and_then(|rest| rest.components().try_fold(0, step));
-    if depth.is_none() {
-        manifest.refused.push(format!(
-            "{path:?} is a link to {target:?}, outside the task's directory: copy the file instead"
-        ));
-    } else if manifest
+    let advice = match depth {
+        Some(_) => "",
+        None => ", skipped because it leaves the task's directory: copy the file to save it",
+    };
+    if manifest
         .missing
         .iter()
         .filter(|text| text.ends_with(')'))
@@ -70,7 +70,7 @@ fn record_dangling_link(manifest: &mut Manifest, path: &Path, target: &Path) {
     {
         manifest
             .missing
-            .push(format!("{path:?} (a link to {target:?})"));
+            .push(format!("{path:?} (a link to {target:?}{advice})"));
     }
 }
 

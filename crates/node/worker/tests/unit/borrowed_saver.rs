@@ -4,7 +4,7 @@ use std::io;
 use std::time::{Duration, Instant};
 
 use prism_protocol::TaskOutcome;
-use prism_types::{ExitStatus, JobId, RunNote, RunReport, StopCause, TaskRef, TimeMs};
+use prism_types::{ExitStatus, JobId, LateFailure, RunNote, RunReport, StopCause, TaskRef, TimeMs};
 use prism_worker::Departure;
 use prism_worker::internals::{UnsavedOutcome, mark_unsaved};
 
@@ -51,6 +51,17 @@ fn an_exit_shortly_before_the_notice_is_an_interruption() {
 fn a_success_whose_files_were_not_saved_is_a_failure() {
     let mut outcome = outcome(0);
     mark_unsaved(&mut outcome, &io::ErrorKind::StorageFull.into());
-    assert!(outcome.report.failure().is_some());
+    assert_eq!(outcome.report.late_failure(), Some(LateFailure::Unsaved));
+    assert_eq!(outcome.report.program_exit(), ExitStatus::Code(0));
+    // A released leader reads only this field.
+    assert_eq!(outcome.report.exit, ExitStatus::Code(1));
     assert!(outcome.report.notes.has(RunNote::NotSaved));
+}
+
+#[test]
+fn a_failure_whose_files_were_not_saved_keeps_its_cause() {
+    let mut outcome = outcome(3);
+    mark_unsaved(&mut outcome, &io::ErrorKind::StorageFull.into());
+    assert_eq!(outcome.report.late_failure(), None);
+    assert_eq!(outcome.report.program_exit(), ExitStatus::Code(3));
 }

@@ -3,7 +3,7 @@
 use prism_meter_hub::RunUsage;
 use prism_protocol::TaskOutcome;
 use prism_types::model::{ModelSpend, NanoUsd};
-use prism_types::{ExitStatus, JobId, RunNote, RunReport, StopCause, TaskRef, TimeMs};
+use prism_types::{ExitStatus, JobId, LateFailure, RunNote, RunReport, StopCause, TaskRef, TimeMs};
 use prism_worker::internals::{ExpectedMetrics, add_model_usage};
 
 fn usage(unpriced: u64) -> RunUsage {
@@ -77,7 +77,8 @@ fn a_beam_that_lacks_answers_fails_without_totals() {
     usage.shortfall = Some("the budget is spent".to_owned());
     add_model_usage(&mut outcome, Ok(usage), &beam());
     assert_eq!(outcome.result.unwrap(), r#"{"v":1}"#);
-    assert!(outcome.report.failure().is_some());
+    assert_eq!(outcome.report.late_failure(), Some(LateFailure::Unusable));
+    assert_eq!(outcome.report.program_exit(), ExitStatus::Code(0));
     assert!(outcome.report.detail.ends_with("the budget is spent"));
 }
 

@@ -7,7 +7,7 @@ use prism_types::{ExitStatus, RunReport};
 use super::non_empty;
 
 pub(crate) fn exit(report: &RunReport) -> ExitView {
-    let (code, signal) = match report.exit {
+    let (code, signal) = match report.program_exit() {
         ExitStatus::Code(code) => (Some(code), None),
         ExitStatus::Signal(signal) => (None, Some(signal)),
         ExitStatus::Unknown => (None, None),

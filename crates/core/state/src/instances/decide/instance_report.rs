@@ -280,6 +280,10 @@ fn sandbox_exit_message(report: &RunReport) -> String {
 }
 
 fn replica_exit_message(report: &RunReport, health: Health) -> String {
+    if report.late_failure().is_some() {
+        // The detail states the exit status before the cause and its fix.
+        return report.detail.chars().take(2 * DETAIL_MAX).collect();
+    }
     let summary = match (report.failure(), report.exit) {
         (None, _) => "exited with code 0".to_owned(),
         (Some(Reason::ExitCode), ExitStatus::Code(code)) => {

@@ -66,7 +66,7 @@ pub(crate) fn record(
         reason: report
             .and_then(RunReport::failure)
             .filter(|_| cause == AttemptCause::Failed),
-        exit: report.map_or(ExitStatus::Unknown, |report| report.exit),
+        exit: report.map_or(ExitStatus::Unknown, RunReport::program_exit),
     };
     job.push_attempt(task.index, attempt);
 }

@@ -140,6 +140,7 @@ fn to_record(d: &ChangeBuilder<'_>, no: NodeNo, r: &TaskResult) -> ResultRecord 
         false => tail(&r.stderr_tail, STDERR_TAIL_MAX).into(),
     };
     let mut report = r.report.clone();
+    report.exit = r.report.program_exit();
     if report.cause == StopCause::StartFailed
         && let Some(detail) = reword_mount_failure(&report.detail)
     {

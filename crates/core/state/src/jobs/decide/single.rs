@@ -76,6 +76,9 @@ pub(crate) fn may_be_running(cell: Cell) -> bool {
                 | Reason::DiskExceeded
                 | Reason::Timeout
                 | Reason::StartFailed
+                // The reasons of a `LateFailure`.
+                | Reason::Internal
+                | Reason::Invalid
         )
     );
     cell.attempt > 0 && !exit_confirmed

@@ -2,8 +2,8 @@
 
 use prism_spec::JobSpec;
 use prism_types::{
-    AttemptCause, ExitStatus, JobId, MessageMarker, Millis, NodeId, NodeNo, Reason, RunNote,
-    RunReport, StopCause, TaskRef, TaskState, TimeMs,
+    AttemptCause, ExitStatus, JobId, LateFailure, MessageMarker, Millis, NodeId, NodeNo, Reason,
+    RunNote, RunReport, StopCause, TaskRef, TaskState, TimeMs,
 };
 
 use super::single;
@@ -191,7 +191,7 @@ fn may_find_volume(state: &crate::State, spec: &JobSpec, cell: Cell, report: &Ru
         && eligible.nth(usize::from(cell.losses) / 2 + 1).is_some()
 }
 
-/// Retries a failed task after a backoff, or fails it if no retries remain.
+/// Retries a failed task after a backoff, or fails it if no retries remain or its work is finished.
 pub(crate) fn failed(
     d: &mut ChangeBuilder<'_>,
     id: JobId,
@@ -211,7 +211,8 @@ pub(crate) fn failed(
     cell.failures = cell.failures.saturating_add(1);
     let detail = describe_failure(&record, why, error_summary);
     let index = record.index;
-    if failures > spec.retries {
+    let is_finished = record.report.late_failure() == Some(LateFailure::Unsaved);
+    if is_finished || failures > spec.retries {
         end(d, id, cell, record, TaskState::Failed, Some(why));
         return failure_event(d, id, index, cell, why, &detail, None);
     }
@@ -311,9 +312,11 @@ pub(crate) fn failure_event(
     }
     job.record_mut().failure_events += 1;
     let failure = format!("attempt {}: {detail}", cell.attempt);
+    let is_never_retried =
+        reason == Reason::VerificationFailed || reason == LateFailure::Unsaved.reason();
     let (kind, message) = match retry_in {
         Some(wait) => ("task.retrying", format!("{failure}; will retry in {wait}")),
-        None if reason == Reason::VerificationFailed => ("task.failed", failure.clone()),
+        None if is_never_retried => ("task.failed", failure.clone()),
         None => ("task.failed", format!("{failure}; no retries left")),
     };
     d.event(kind, Subject::Task(id, index), Some(reason), message);
@@ -325,6 +328,9 @@ pub(crate) fn failure_event(
 
 fn describe_failure(record: &ResultRecord, why: Reason, error_summary: &str) -> String {
     let report = &record.report;
+    if report.late_failure().is_some() {
+        return report.detail.chars().take(400).collect();
+    }
     let summary = match (why, report.exit) {
         (Reason::ExitCode, ExitStatus::Code(n)) => {
             format!("exit code {}", prism_types::exit_text(n))

@@ -4,7 +4,7 @@
 use prism_driver::ObservedRun;
 use prism_lifecycle::{Input, SavedInstance};
 use prism_spec::{InstanceSpec, VolumePath};
-use prism_types::{ExitStatus, InstanceId, OwnDatabase};
+use prism_types::{InstanceId, LateFailure, OwnDatabase};
 
 use super::InstanceExecutor;
 use crate::staging::inheritance;
@@ -28,8 +28,7 @@ impl InstanceExecutor {
             let survey = move || inheritance::survey(&shared, id, Vec::new()).ok().flatten();
             let files = prism_spawn::blocking(survey).await.ok().flatten();
             if let Some(database) = files.iter().flat_map(|it| &it.databases).next() {
-                report.exit = ExitStatus::Code(1);
-                report.replace_detail(describe(database, &spec));
+                report.fail_late(LateFailure::Unusable, &describe(database, &spec));
             }
             let run = ObservedRun::Exited(report);
             inbox.input(Input::Observed { id, run });

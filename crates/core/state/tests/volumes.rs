@@ -145,3 +145,9 @@ fn a_namespace_is_removed_only_after_its_lost_volumes() {
     w.ok(remove);
     assert!(!w.store.keys().any(|key| key.starts_with(b"volumes/")));
 }
+
+#[test]
+fn a_node_with_a_volume_is_not_removed_automatically() {
+    assert!(with_volume(DB).state.holds_user_data(node_id(0)));
+    assert!(!World::for_workloads().state.holds_user_data(node_id(0)));
+}

@@ -25,7 +25,7 @@ pub struct ObservedServer {
     pub offline_for: Option<Duration>,
     /// Whether gossip reports the server as alive.
     pub alive: bool,
-    /// Whether the node holds the files of a stopped sandbox.
+    /// Whether the node holds a volume, workload data or the files of a stopped sandbox.
     pub has_files: bool,
 }
 
@@ -70,7 +70,7 @@ fn reason_to_retain(view: &AutopilotView, server: &ObservedServer) -> Option<Str
     };
     if server.has_files {
         return Some(
-            "it holds the files of a stopped sandbox, which prismctl peer rm would abandon"
+            "it holds a volume, workload data or a stopped sandbox, which prismctl peer rm would abandon"
                 .to_owned(),
         );
     }

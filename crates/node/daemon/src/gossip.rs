@@ -465,7 +465,7 @@ async fn poll_once(
     let limit = gossip_service.setup.remove_gone_after;
     let ids = servers.iter().map(|server| server.id);
     let with_files: Vec<NodeId> = control
-        .read(|s| ids.filter(|id| s.has_stopped_sandbox(*id)).collect())
+        .read(|s| ids.filter(|id| s.holds_user_data(*id)).collect())
         .await;
     let elapsed = since.elapsed();
     let view = autopilot_view(store, &servers, (&members, &with_files), elapsed, limit);

@@ -31,13 +31,15 @@ impl State {
         let servers = self.removed_servers().map(|s| (s.id, REMOVED_SERVER_TTL));
         workers.chain(servers).filter_map(move |(id, limit)| {
             let is_due = self.offline_since(id)?.after(limit) <= now;
-            let is_empty = || {
-                !self.has_stopped_sandbox(id)
-                    && !self.has_workload_data(id)
-                    && self.protected_on(id).next().is_none()
-            };
-            (is_due && is_empty()).then_some(id)
+            (is_due && !self.holds_user_data(id)).then_some(id)
         })
+    }
+
+    /// Whether a node has data that its removal would abandon, so that only a person may remove it.
+    pub fn holds_user_data(&self, id: NodeId) -> bool {
+        self.has_stopped_sandbox(id)
+            || self.has_workload_data(id)
+            || self.protected_on(id).next().is_some()
     }
 
     fn has_workload_data(&self, id: NodeId) -> bool {

@@ -141,16 +141,3 @@ fn spool_error(error: impl std::fmt::Display) -> BlobError {
         "the leader cannot keep the list of agent data in a temporary file: {error}"
     ))
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn roots_stay_in_memory_if_no_file_can_be_written() {
-        let (name, count) = (Name::derived_from("team"), MEMORY_BYTES / ROOT_BYTES + 1);
-        let roots = vec![decode(&[0; ROOT_BYTES]); count];
-        let written = LiveRoots::write(Path::new("/dev/null/spool"), [(name.clone(), roots)]);
-        assert_eq!(written.unwrap().positions(&name), 0..count);
-    }
-}

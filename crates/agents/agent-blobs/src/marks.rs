@@ -59,7 +59,8 @@ impl LiveMarks {
             self.marks.truncate(kept);
             self.last = self.marks[kept - 1];
         }
-        self.compact_at = (self.marks.len() * 2).clamp(self.compact_at, self.limit);
+        let doubled = self.marks.len() * 2;
+        self.compact_at = doubled.clamp(self.compact_at, self.limit);
     }
 
     /// Returns the distinct marks in ascending order, and the last mark of their range.

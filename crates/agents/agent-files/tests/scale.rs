@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use prism_agent_blobs::{
-    BlobCall, BlobCluster, BlobError, BlobLedger, ObjectId, ReplicatedBlobs, Root,
+    BlobCall, BlobCluster, BlobError, BlobLedger, BlobRef, LiveRoots, ObjectId, ReplicatedBlobs,
+    Root,
 };
 
 use crate::cluster::{TestCluster, team};
@@ -107,4 +108,11 @@ async fn a_large_namespace_waits_longer_for_its_passes() {
         waits.push([idle, one_change, rounds_until_pass(&cluster, &blobs).await]);
     }
     assert_eq!(waits, [[20, 1, 1].map(Some), [85, 3, 1].map(Some)]);
+}
+
+#[test]
+fn many_roots_load_although_no_temporary_file_can_be_written() {
+    let roots = [(team(), vec![Root::Payload(BlobRef::of(b"value")); 30_000])];
+    let loaded = LiveRoots::write("/dev/null/spool".as_ref(), roots);
+    assert!(!loaded.unwrap().is_empty());
 }

@@ -7,6 +7,28 @@ use crate::{
     AgentPhase, AgentRecord, AgentTable, RecordCounts, SharedKey, StepRecord, StepState, StepWait,
 };
 
+/// The description of records that contradict each other.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BrokenInvariant(pub String);
+
+impl std::fmt::Display for BrokenInvariant {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+impl From<String> for BrokenInvariant {
+    fn from(description: String) -> Self {
+        Self(description)
+    }
+}
+
+impl From<BrokenInvariant> for String {
+    fn from(broken: BrokenInvariant) -> Self {
+        broken.0
+    }
+}
+
 /// Returns the description of the first rule that does not hold.
 fn first_broken<const N: usize>(rules: [(bool, &'static str); N]) -> Result<(), &'static str> {
     rules
@@ -30,7 +52,7 @@ impl AgentTable {
     }
 
     /// Checks the agents that are resident in `home`: this table, or that of one of its cold agents.
-    pub(crate) fn check_records(&self, home: &Self) -> Result<(), String> {
+    pub(crate) fn check_records(&self, home: &Self) -> Result<(), BrokenInvariant> {
         let mut counts: BTreeMap<_, RecordCounts> = BTreeMap::new();
         for record in home.records() {
             if let Some(id) = record.key().agent() {

@@ -52,6 +52,7 @@ pub use command::{
 };
 pub use decide::{check_warming, decide};
 pub use files::{AgentFiles, FileReport};
+pub use invariant::BrokenInvariant;
 pub use name::Text;
 pub use pack::{PackingRound, ResultPack};
 pub use payload::{BlobKind, BlobRef, MaskedPayload, PackedText, Payload};

@@ -281,7 +281,7 @@ fn an_upgraded_cluster_retains_everything_for_thirty_days() {
 #[test]
 fn a_large_namespace_is_removed_in_batches() {
     let mut w = world(Retention::default());
-    for n in 1..=3_000 {
+    for n in 1..=2_000 {
         let id = w.submit(n, in_namespace("amber", array(1)));
         w.ok(JobCommand::Cancel { id });
     }

@@ -188,9 +188,12 @@ impl Control {
 pub(crate) async fn maintain(control: Control) {
     // Apart from the passes, so that pins do not pile up during a long one.
     let expire_pins = async {
+        let key = ConditionKind::AgentStorage.of("pins");
+        let mut runner = control.runner(key).every(MIN_PAUSE);
         loop {
-            sleep(MIN_PAUSE).await;
-            control.blobs().expire_pins();
+            runner.pause().await;
+            let round = async { control.blobs().expire_pins() };
+            runner.round_infallible(round).await;
         }
     };
     tokio::join!(expire_pins, collect_and_repair(&control));

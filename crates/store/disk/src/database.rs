@@ -44,7 +44,7 @@ impl RecordDatabase {
         };
         let created = point!("database.before_create")
             .and_then(|()| health.owner.wait_for_space(&health.path, &mut create))
-            .and_then(|()| File::open(&home.dir)?.sync_all())
+            .and_then(|()| prism_fs::sync(&home.dir))
             .and_then(|()| file.ok_or_else(|| io::Error::from(ErrorKind::NotFound)));
         database.start(home, created.map_err(|error| health.unwritable(error))?)?;
         Ok(database)

@@ -4,7 +4,8 @@
 //! Each read would otherwise step over all keys that were removed since the last flush.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use parking_lot::Mutex;
 
 use crate::{Key, Revision, Table};
 
@@ -25,12 +26,8 @@ pub(crate) struct KeyGap {
 pub(crate) struct KnownGaps(Mutex<VecDeque<KeyGap>>);
 
 impl KnownGaps {
-    fn lock(&self) -> MutexGuard<'_, VecDeque<KeyGap>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub fn record(&self, gap: KeyGap) {
-        let mut gaps = self.lock();
+        let mut gaps = self.0.lock();
         gaps.retain(|known| known.start != gap.start);
         gaps.truncate(GAPS_MAX - 1);
         gaps.push_front(gap);
@@ -38,7 +35,7 @@ impl KnownGaps {
 
     /// The end of the gap that holds `start` at the readable revision `at`, if one is known.
     pub fn skip(&self, table: &Table, start: &Key, at: Revision) -> Option<Key> {
-        let mut gaps = self.lock();
+        let mut gaps = self.0.lock();
         gaps.retain(|gap| gap.at >= table.oldest());
         let holds_start = |gap: &KeyGap| gap.start <= *start && *start < gap.end;
         let gap = gaps.iter_mut().find(|it| it.at <= at && holds_start(it))?;

@@ -243,8 +243,8 @@ impl World {
     #[track_caller]
     pub fn check(&self) {
         let checked = (self.state.check_invariants())
-            .and_then(|()| self.state.check_cold_jobs())
-            .and_then(|()| self.state.check_cold_agents());
+            .and_then(|()| Ok(self.state.check_cold_jobs()?))
+            .and_then(|()| Ok(self.state.check_cold_agents()?));
         if let Err(why) = checked {
             panic!("{why}");
         }

@@ -3,20 +3,22 @@
 use prism_cold::ColdWrites;
 
 use super::key::{COLD_AGENT_KEYS_PREFIX, COLD_RECORD_PREFIX};
-use crate::{AgentTable, ColdAgent};
+use crate::{AgentTable, BrokenInvariant, ColdAgent};
 
 impl AgentTable {
     /// Reads every cold agent, and checks its invariants, the indexes and the totals.
     ///
     /// # Errors
     /// Describes the first violation.
-    pub fn check_cold(&self) -> Result<(), String> {
+    pub fn check_cold(&self) -> Result<(), BrokenInvariant> {
         let keys = self.cold_keys();
         let mut expected = ColdWrites::default();
         for (key, value) in keys.prefix(COLD_RECORD_PREFIX) {
             let cold = ColdAgent::decode(&value).map_err(|it| format!("{key}: {}", it.message))?;
             if self.is_resident(cold.id()) || !cold.table().may_cool(cold.id()) {
-                return Err(format!("{key}: the agent is resident, or has to be"));
+                return Err(BrokenInvariant(format!(
+                    "{key}: the agent is resident, or has to be"
+                )));
             }
             self.check_records(cold.table())?;
             expected.add(cold.entry());
@@ -25,12 +27,16 @@ impl AgentTable {
         for (key, value) in expected.finish(|_| 0) {
             let (found, bytes) = stored.next().unzip();
             if found.as_ref() != Some(&key) || bytes != value {
-                return Err(format!("{key:?} is wrong or missing; found {found:?}"));
+                return Err(BrokenInvariant(format!(
+                    "{key:?} is wrong or missing; found {found:?}"
+                )));
             }
         }
         match (keys.fault(), stored.next()) {
-            (Some(fault), _) => Err(fault.to_string()),
-            (None, Some((key, _))) => Err(format!("{key:?} belongs to no cold agent")),
+            (Some(fault), _) => Err(BrokenInvariant(fault.to_string())),
+            (None, Some((key, _))) => {
+                Err(BrokenInvariant(format!("{key:?} belongs to no cold agent")))
+            }
             (None, None) => Ok(()),
         }
     }

@@ -1,5 +1,7 @@
 //! Invariants that link agents to their programs, instances and jobs.
 
+use prism_agents::BrokenInvariant;
+
 use crate::State;
 
 impl State {
@@ -7,11 +9,13 @@ impl State {
     ///
     /// # Errors
     /// Describes the first violation.
-    pub fn check_cold_agents(&self) -> Result<(), String> {
+    pub fn check_cold_agents(&self) -> Result<(), BrokenInvariant> {
         self.agents.check_cold()?;
         let mut programs = self.agents.cold_classes().map(|(class, _)| class.program);
         match programs.find(|digest| self.program_with(digest).is_none()) {
-            Some(digest) => Err(format!("the program {digest} of a cold agent is missing")),
+            Some(digest) => Err(BrokenInvariant(format!(
+                "the program {digest} of a cold agent is missing"
+            ))),
             None => Ok(()),
         }
     }

@@ -160,5 +160,5 @@ fn the_check_finds_a_missing_index_key() {
     complete(&mut w, 1, array(1));
     w.cool_all();
     w.store.retain(|key, _| !key.starts_with(b"cold/job-f/"));
-    assert_contains!(w.reloaded().check_cold_jobs().unwrap_err(), "is missing");
+    assert_contains!(w.reloaded().check_cold_jobs().unwrap_err().0, "is missing");
 }

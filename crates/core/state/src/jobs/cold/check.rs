@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use prism_agents::BrokenInvariant;
 use prism_cold::{ColdKeys, ColdWrites};
 
 use super::{add_file_totals, key};
@@ -13,16 +14,22 @@ impl State {
     ///
     /// # Errors
     /// Describes the first violated invariant and its subject.
-    pub fn check_cold_jobs(&self) -> Result<(), String> {
+    pub fn check_cold_jobs(&self) -> Result<(), BrokenInvariant> {
         let (keys, mut expected) = (&self.cold_keys, ColdWrites::default());
         for (key, value) in keys.prefix(key::RECORDS) {
             let cold = key::id_of(keys, &key).and_then(|id| self.decode_job(id, &value));
             let cold = cold.ok_or_else(|| format!("{key} cannot be read"))?;
             if self.jobs.contains_key(&cold.id()) {
-                return Err(format!("{}: it is both cold and resident", cold.id()));
+                return Err(BrokenInvariant(format!(
+                    "{}: it is both cold and resident",
+                    cold.id()
+                )));
             }
             if cold.owner.as_ref() != self.owner(cold.id().0) {
-                return Err(format!("{}: it is listed under another owner", cold.id()));
+                return Err(BrokenInvariant(format!(
+                    "{}: it is listed under another owner",
+                    cold.id()
+                )));
             }
             self.check_job(&cold.job)?;
             expected.add(cold.entry());
@@ -32,17 +39,21 @@ impl State {
         let mut expected = BTreeMap::from_iter(expected);
         for (key, value) in keys.prefix(key::ALL) {
             if expected.remove(&key) != Some(Some(value)) {
-                return Err(format!("{key:?} does not follow from the cold jobs"));
+                return Err(BrokenInvariant(format!(
+                    "{key:?} does not follow from the cold jobs"
+                )));
             }
         }
         if let Some((key, _)) = expected.first_key_value() {
-            return Err(format!("{key:?} is missing"));
+            return Err(BrokenInvariant(format!("{key:?} is missing")));
         }
         let idle = self.resident_jobs().filter(|job| self.may_cool(job));
         let idle = idle.filter_map(|job| Some((job.record.finished?, job.id())));
         match self.index.jobs.idle == idle.collect() {
             true => Ok(()),
-            false => Err("the index of idle jobs does not match the jobs".to_owned()),
+            false => Err(BrokenInvariant(
+                "the index of idle jobs does not match the jobs".to_owned(),
+            )),
         }
     }
 }

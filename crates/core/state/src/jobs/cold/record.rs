@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use prism_agents::BrokenInvariant;
 use prism_spec::JobSpec;
 use prism_types::{JobId, is_default};
 use serde::{Deserialize, Serialize};
@@ -72,13 +73,15 @@ impl ColdJob {
 
 impl PackedJob {
     /// Rebuilds the job. The error says why the value is corrupt.
-    pub(super) fn unpack(self) -> Result<ColdJob, String> {
+    pub(super) fn unpack(self) -> Result<ColdJob, BrokenInvariant> {
         let blocks: Vec<StoredBlock> = unpack(&[], &self.blocks).map_err(|it| it.why)?;
         let mut job = Job::new(self.record, self.spec);
         (job.ready, job.counts) = (Ranges::default(), Counts::default());
         for (number, stored) in (0..).zip(&blocks) {
             if stored.count() != job.block_len(number) as u64 {
-                return Err(format!("block {number} has the wrong number of tasks"));
+                return Err(BrokenInvariant(format!(
+                    "block {number} has the wrong number of tasks"
+                )));
             }
             let block = Block::from_stored(stored);
             for cell in block.to_vec() {
@@ -90,7 +93,7 @@ impl PackedJob {
         let is_complete =
             blocks.len() == tasks.div_ceil(BLOCK) as usize && job.counts.finished() == tasks;
         if !is_complete || job.record.finished.is_none() {
-            return Err("the job has not finished".to_owned());
+            return Err(BrokenInvariant("the job has not finished".to_owned()));
         }
         job.attempts = BTreeMap::from_iter(self.attempts);
         if let Some(sweep) = &mut job.sweep {

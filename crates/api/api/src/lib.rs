@@ -36,7 +36,9 @@ mod node_work;
 mod openapi;
 mod orphan;
 mod overview;
+mod pipeline;
 mod policy;
+mod placement;
 mod pool;
 mod request;
 mod route;
@@ -90,7 +92,7 @@ pub use files::{
 };
 pub use guest::{GuestDiskView, GuestView, StoragePoolView};
 pub use impact::{DataImpactPreview, DataImpactView};
-pub use job::{AttemptView, JobKind, JobView, SelectedJobView, TaskCounts, TaskView};
+pub use job::{AttemptView, JobInputView, JobKind, JobView, SelectedJobView, TaskCounts, TaskView};
 pub use job_progress::{JobNodeTasks, JobProgress};
 pub use join::{
     CaAllow, CaDeny, CaIssue, CaIssued, CaRotate, CaView, DeniedView, JoinTokenCreate,
@@ -113,7 +115,9 @@ pub use overview::{
     OverviewJobs, OverviewPoint, Percentiles, ResourceUse, Throughput, WorkCount, WorkloadCounts,
     overview_event_kinds,
 };
+pub use pipeline::{GitStateView, PipelineView, StageView};
 pub use policy::{Policy, Replay};
+pub use placement::{GpuView, ScoreTermView};
 pub use pool::{MachineView, PoolCandidateView, PoolRemoval, PoolState, PoolView};
 pub use request::{ApiRequest, Untyped};
 pub use route::{Access, Denied, Method, Op, Param, ParamKind, Payload, Route, RouteScope};

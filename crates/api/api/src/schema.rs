@@ -8,7 +8,7 @@ use prism_types::{
     AgentId, Bytes, FailureCause, Health, InstanceId, InstanceRole, InstanceState, JobId, JobState,
     Labels, MilliCpu, MissedPolicy, Name, NodeId, NodeState, Noun, Outcome, OverlapPolicy, Reason,
     Resources, RevisionCause, Right, RolloutPhase, RunNote, RunNotes, ScheduleId, ScheduleOutcome,
-    TaskState, TimeMs, TokenId, Verb, WorkloadId, WorkloadReason,
+    StageState, TaskState, TimeMs, TokenId, Verb, WorkloadId, WorkloadReason,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -247,7 +247,8 @@ ids!(
     TokenId,
     WorkloadId,
     ScheduleId,
-    prism_types::Id
+    prism_types::Id,
+    prism_types::PipelineId
 );
 
 macro_rules! listed {
@@ -274,6 +275,7 @@ listed! {
     InstanceHealth: vec!["unchecked", "starting", "healthy", "unhealthy"], Self::Healthy;
     JobState: Self::ALL.iter().map(|s| s.as_str()).collect(), Self::Running;
     TaskState: Self::ALL.iter().map(|s| s.as_str()).collect(), Self::Completed;
+    StageState: Self::ALL.iter().map(|s| s.as_str()).collect(), Self::Running;
     NodeState: Self::ALL.iter().map(|s| s.as_str()).collect(), Self::Healthy;
     SandboxState: Self::ALL.iter().map(|s| s.as_str()).collect(), Self::Running;
     InstanceRole: Self::ALL.iter().map(|s| s.as_str()).collect(), Self::Replica;

@@ -3,7 +3,7 @@
 
 use prism_spec::fields::schema::{object, reference};
 use prism_spec::fields::{self, Field};
-use prism_spec::limits::ARGS_MAX;
+use prism_spec::limits::{ARGS_MAX, STAGES_MAX};
 use serde_json::{Value, json};
 
 use crate::Definitions;
@@ -32,6 +32,12 @@ pub(crate) fn define(kind: &str, defs: &mut Definitions) -> Value {
         "A program and its arguments, or a string for `/bin/sh -c`.",
         &command,
     );
+    if kind == "pipeline" {
+        let stage = define("StageSubmission", "A job spec or a sweep spec.", &stage);
+        return define("PipelineSubmission", "A pipeline spec.", &|| {
+            pipeline(&stage)
+        });
+    }
     let (name, summary) = match kind {
         "job" => ("JobSubmission", "A job spec."),
         "sweep" => ("SweepSubmission", "A sweep spec."),
@@ -70,12 +76,56 @@ fn submission(kind: &str) -> Value {
 }
 
 /// Has the fields of both jobs and sweeps, to avoid `oneOf`, which generated clients mishandle.
-fn schedule() -> Value {
+fn job_or_sweep() -> Value {
     let (mut schema, job) = (submission("sweep"), table("job", ""));
     for (name, field) in job["properties"].as_object().into_iter().flatten() {
         schema["properties"][name] = field.clone();
     }
+    schema
+}
+
+fn schedule() -> Value {
+    let mut schema = job_or_sweep();
     schema["required"] = json!(["schedule"]);
+    schema
+}
+
+fn stage() -> Value {
+    let mut schema = job_or_sweep();
+    if let Value::Object(properties) = &mut schema["properties"] {
+        properties.shift_remove("schedule");
+    }
+    schema["properties"]["cache"] = json!({
+        "type": "boolean",
+        "description": "Whether results of earlier runs may be reused. By default they are, unless the stage has network access, secrets, model APIs or volumes.",
+    });
+    schema["required"] = json!([]);
+    schema
+}
+
+/// The fields of a stage are also the defaults of all stages.
+fn pipeline(stage_reference: &Value) -> Value {
+    let mut schema = stage();
+    if let Value::Object(properties) = &mut schema["properties"] {
+        properties.shift_remove("job");
+        properties.shift_remove("sweep");
+    }
+    let properties = &mut schema["properties"];
+    properties["pipeline"] =
+        json!({"type": "string", "description": "Pipeline name, which all its runs share."});
+    properties["stages"] = json!({
+        "type": "array", "items": stage_reference, "minItems": 1, "maxItems": STAGES_MAX,
+        "description": "The jobs and sweeps. The other fields of the pipeline are their defaults.",
+    });
+    properties["git"] = json!({
+        "type": "object", "required": ["commit"], "additionalProperties": false,
+        "description": "The repository that the stages were read from.",
+        "properties": {
+            "commit": {"type": "string", "description": "Commit hash of 40 or 64 hexadecimal digits."},
+            "dirty": {"type": "boolean", "description": "Whether the work tree differs from that commit."},
+        },
+    });
+    schema["required"] = json!(["pipeline", "stages"]);
     schema
 }
 

@@ -24,6 +24,7 @@ mod logs;
 mod models;
 mod nodes;
 mod overview;
+mod pipelines;
 mod pools;
 mod running_work;
 mod sandboxes;
@@ -56,6 +57,7 @@ parts! {
     nodes,
     jobs,
     sweeps,
+    pipelines,
     sandboxes,
     templates,
     builds,

@@ -9,6 +9,8 @@ words! {
         Job = "job",
         /// A parameter search.
         Sweep = "sweep",
+        /// Jobs and sweeps that run in stages.
+        Pipeline = "pipeline",
         /// A recurring job.
         Schedule = "schedule",
         /// A long-running service.
@@ -35,6 +37,7 @@ impl WorkType {
         match self {
             Self::Job => Op::JobList,
             Self::Sweep => Op::SweepList,
+            Self::Pipeline => Op::PipelineList,
             Self::Schedule => Op::ScheduleList,
             Self::Workload => Op::WorkloadList,
             Self::Stack => Op::StackList,

@@ -9,7 +9,7 @@ pub mod builds {
 
 /// Uploaded files.
 pub mod contents {
-    pub use crate::routes::contents::{COPY_WAIT, call, own_node, replicate};
+    pub use crate::routes::contents::{COPY_WAIT, call, check, digests, keep, own_node, replicate};
 }
 
 /// The event log.
@@ -36,8 +36,12 @@ pub mod images {
 
 /// Jobs.
 pub mod jobs {
+    pub use crate::routes::admission::roll_back_volumes;
+    pub use crate::routes::jobs::submit::{
+        INLINE_PARSE_BYTES_MAX, admit_work, apply_query_namespace, check_memory, seed,
+    };
     pub use crate::routes::jobs::{
-        by_id_in, change, find, job_response, removed_view, view, with_cause,
+        by_id_in, change, counts, find, job_response, non_empty, removed_view, view, with_cause,
     };
 }
 
@@ -66,6 +70,14 @@ pub mod secrets {
 /// Stacks.
 pub mod stacks {
     pub use crate::handler::stack_key::StackKey;
+}
+
+/// The cache of pipeline stages.
+pub mod stage_cache {
+    pub use crate::routes::jobs::stage_cache::{
+        CacheDecision, EarlierStage, OutputsStatus, StagePrediction, StageQuery, decide,
+        outputs_status, predict,
+    };
 }
 
 /// Sweeps.

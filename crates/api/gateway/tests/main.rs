@@ -16,6 +16,7 @@ mod models;
 mod orphans;
 mod outcome;
 mod overview;
+mod pipelines;
 mod pools;
 mod read_modes;
 mod repeated;

@@ -98,6 +98,13 @@ impl Fixture {
     /// Returns the ID or name for a route's path. Namespaced objects are in `amber`.
     async fn subject(&self, route: &Route) -> String {
         match route.resource_type {
+            Noun::Jobs if route.path.contains("/pipelines/") => {
+                let name = format!("spare-{:x}", self.server.control.new_id_parts().1);
+                let body = json!({"pipeline": name, "stages": [{"job": "stage", "command": ["x"]}]});
+                let create = Request::post("/api/v1/pipelines?namespace=amber", body.to_string());
+                let run = self.server.send(create.token(&self.admin)).await.ok();
+                run.json()["id"].as_str().unwrap().to_owned()
+            }
             // Create a new one each time, because the first authorised caller deletes it.
             Noun::Jobs | Noun::Sweeps if route.method == Method::Delete => {
                 let sweep = json!({"sweep": "spare", "namespace": "amber", "command": ["x"], "space": {"x": [1]}});

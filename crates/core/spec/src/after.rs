@@ -1,9 +1,10 @@
 //! Parses the entries of a job's `after` list.
 
 use prism_types::JobState;
+use serde::{Deserialize, Serialize};
 
-/// The outcome that an `after` entry requires of its dependency.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// The outcome that an `after` entry requires of its dependency, strictest first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum AfterCondition {
     /// `NAME`: the job completed.
     Completed,

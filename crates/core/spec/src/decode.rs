@@ -63,6 +63,11 @@ pub(crate) fn document(root: &Cursor<'_>) -> Result<DecodedSpec, SpecError> {
     if has("workload") {
         return Err(root.error("this is a workload file; apply it with `prismctl workload apply`"));
     }
+    if has("pipeline") {
+        return Err(root.error(
+            "this is a pipeline file; start it with `prismctl run` or `prismctl pipeline submit`",
+        ));
+    }
     if has("agent") {
         return Err(root.error("this is an agent file; start it with `prismctl agent run`"));
     }

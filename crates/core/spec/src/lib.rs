@@ -13,6 +13,7 @@ mod beam;
 mod best;
 mod bucket_input;
 mod build;
+mod cache;
 mod contents;
 mod cursor;
 mod decode;
@@ -22,13 +23,16 @@ mod error;
 mod expand;
 pub mod fields;
 mod forms;
+mod gpu_constraints;
 mod group;
 mod instance;
 #[doc(hidden)]
 pub mod internals;
 mod job;
+mod job_input;
 pub mod limits;
 mod lines;
+mod memory_step;
 mod model_access;
 mod model_apis;
 mod model_entry;
@@ -37,6 +41,7 @@ mod offload;
 mod output;
 mod paths;
 mod pieces;
+mod pipeline;
 mod placeholder;
 mod placement;
 mod points;
@@ -57,6 +62,7 @@ mod stack_files;
 mod start;
 mod stdin;
 mod sweep;
+mod table;
 mod tree;
 mod values;
 mod wire;
@@ -72,6 +78,9 @@ pub use beam::env_name as parameter_variable;
 pub use best::BestRef;
 pub use bucket_input::{BucketInput, is_object_key};
 pub use build::BuildSpec;
+pub use cache::{
+    CauseKind, KeyParts, RunCause, StageKey, StageReason, TaskKeys, VisiblePosition, changed_files,
+};
 pub use contents::items_of;
 pub use document::{Document, file_to_json, locate_field, parse_file};
 pub use draft::{RequiredFile, Submission, UnresolvedJob};
@@ -93,16 +102,23 @@ pub use instance::{
     with_monitor_overhead,
 };
 pub use job::{Backoff, FileSpec, ImageRef, IsolationSpec, JobSpec, TaskSpec, VolumeSpec, Work};
+pub use job_input::{InputPart, JobInput, JobInputError};
 pub use lines::Lines;
+pub use memory_step::MemoryStep;
 pub use model_apis::ClientVariables;
 pub use model_entry::{ModelApiEntry, ModelSpecError, model_budget_to_wire};
 pub use offload::{NameFilter, OffloadRules, OverflowRule};
 pub use output::{
-    METRIC_LINE_MAX, MetricPoint, MetricScanner, Object, TrailingObject, embedded_object_line,
-    is_json, last_embedded_metric, last_object, last_object_for, last_plain_text_metric, last_with,
-    nearest_metric, number, with_last_measured, with_metric,
+    METRIC_LINE_MAX, MetricPattern, MetricPoint, MetricScanner, Object, PatternError,
+    TrailingObject, embedded_object_line, is_json, last_embedded_metric, last_object,
+    last_object_for, last_plain_text_metric, last_with, nearest_metric, number, with_last_measured,
+    with_metric,
 };
 pub use pieces::{BATCH_BYTES, BATCH_PIECES, ContentRange};
+pub use pipeline::{
+    GitState, PipelineDocument, PipelineSubmission, StageDocument, StageNeed, StageSubmission,
+    is_pipeline_file, parse_pipeline_file, parse_pipeline_wire,
+};
 pub use placeholder::names as placeholders;
 pub use placement::{Constraint, PlacementRules};
 pub use points::Point;
@@ -134,6 +150,7 @@ pub use stdin::LARGE_INPUT;
 pub use sweep::{
     Aggregate, Dimension, Direction, EarlyStop, Halving, Objective, Runner, Search, SweepWork,
 };
+pub use table::{MapTable, TableError, looks_like_table};
 pub use wire::{WireKind, parse_sandbox_wire, parse_schedule_wire, parse_wire, sandbox_to_wire};
 pub use workload::{
     QueueTarget, RouteLogin, RouteSpec, RouteTls, ScalePolicy, UpdateOrder, UpdatePolicy,

@@ -56,6 +56,8 @@ pub const ANNOTATION_BYTES_MAX: usize = 16 << 10;
 pub const TASK_TEXT_MAX: usize = 4_096;
 /// Maximum number of `after:` entries.
 pub const AFTER_MAX: usize = 256;
+/// Maximum number of stages in a pipeline.
+pub const STAGES_MAX: usize = 100;
 /// Maximum CPU request of a task or sandbox.
 pub const CPU_MAX: MilliCpu = MilliCpu(4_096_000);
 /// Maximum number of points in a sweep.
@@ -78,6 +80,9 @@ pub const PIDS_MAX: u32 = 100_000;
 
 /// Default memory request.
 pub const MEMORY_DEFAULT: Bytes = Bytes::mib(256);
+
+/// The memory that a sandbox reserves if it states none.
+pub const SANDBOX_RESERVE_DEFAULT: Bytes = Bytes::mib(64);
 /// Maximum number of files in an uploaded directory or in a task's outputs.
 pub const TREE_FILES_MAX: usize = 500_000;
 /// Maximum size of a file tree's manifest, in bytes.

@@ -23,6 +23,7 @@ use crate::jobs::area::Jobs;
 use crate::ledger::area::UsageLedger;
 use crate::load::StoredRecord;
 use crate::models::area::Models;
+use crate::pipelines::area::Pipelines;
 use crate::pools::area::Pools;
 use crate::prefix::Prefix;
 use crate::schedules::area::Schedules;
@@ -43,6 +44,7 @@ pub(crate) const AREAS: &[(&dyn Area, &[Prefix])] = &[
     (&Templates, Templates::PREFIXES),
     (&Builds, Builds::PREFIXES),
     (&Schedules, Schedules::PREFIXES),
+    (&Pipelines, Pipelines::PREFIXES),
     (&Agents, Agents::PREFIXES),
     (&Pools, Pools::PREFIXES),
     (&Federation, Federation::PREFIXES),
@@ -64,7 +66,7 @@ pub(crate) const RESTORE_ORDER: &[&dyn Area] = &[&Pools, &Agents, &Cluster];
 pub(crate) const CLOCK_ORDER: &[&dyn Area] = &[&Jobs, &Instances, &Cluster, &Pools, &Agents];
 /// A rejection names an owner, such as a stack, before anything that it owns.
 pub(crate) const NAMESPACE_CHECK_ORDER: &[&dyn Area] = &[
-    &Stacks, &Workloads, &Schedules, &Pools, &Agents, &Jobs, &Access,
+    &Stacks, &Workloads, &Schedules, &Pipelines, &Pools, &Agents, &Jobs, &Access,
 ];
 /// Agents go before jobs, because their steps may still refer to jobs.
 pub(crate) const NAMESPACE_REMOVAL_ORDER: &[&dyn Area] = &[

@@ -43,6 +43,8 @@ area_enum! {
         Build(crate::BuildChange),
         /// Schedules.
         Schedule(ScheduleRecordChange),
+        /// Runs of pipelines.
+        Pipeline(crate::PipelineChange),
         /// Agents.
         Agent(AgentStateChange),
         /// Pools.
@@ -195,7 +197,7 @@ pub enum Reply {
     },
     /// The agent table's reply.
     Agent(CommandReply),
-    /// The volume operation or build is accepted.
+    /// The volume operation, build or run of a pipeline is accepted.
     OperationCreated {
         /// Operation ID.
         id: Id,

@@ -36,6 +36,8 @@ area_enum! {
         Build(crate::BuildCommand),
         /// Schedules.
         Schedule(ScheduleCommand),
+        /// Runs of pipelines.
+        Pipeline(crate::PipelineCommand),
         /// Agents.
         Agent(AgentStateCommand),
         /// Pools.

@@ -30,6 +30,7 @@ mod legacy_records;
 mod listing;
 mod load;
 mod models;
+mod pipelines;
 mod pools;
 mod prefix;
 mod proposal;
@@ -96,6 +97,7 @@ pub use cluster::fit::{
     NodeMismatch, has_image, infeasible_reason, instance_mismatch, lacks_attached, lacks_isolation,
     lacks_isolation_or_image, node_value, unmet_constraint,
 };
+pub use cluster::gpu_fit::lacks_gpus;
 pub use cluster::guest_fit::lacks_shared_volumes;
 pub use cluster::health::{InstanceTracker, ReplicaProgress, ReplicaTracker};
 pub use cluster::history::{HistoryRecord, RemovedEvents};
@@ -145,9 +147,10 @@ pub use jobs::change::{JobChange, StoredJob};
 pub use jobs::codec::{decode_blob, decode_results, decode_results_of};
 pub use jobs::cold::ColdJob;
 pub use jobs::cold::key::cold_job_key;
-pub use jobs::command::JobCommand;
+pub use jobs::command::{JobCommand, JobUpdate};
 pub use jobs::dependencies::{ResolvedAfter, SelectedJob};
 pub use jobs::failed_attempt::FailedAttempt;
+pub use jobs::inputs::{InputVersion, ResolvedInput};
 pub use jobs::job::Job;
 pub use jobs::key::{blob_key, job_results_prefix, results_prefix};
 pub use jobs::list::{JobFilter, JobPosition, JobSort, JobSummary};
@@ -172,6 +175,11 @@ pub use models::change::ModelChange;
 pub use models::command::ModelCommand;
 pub use models::record::{
     BudgetOverride, MeterMark, MeterOwner, MeterReport, ModelAttribution, ModelTotal,
+};
+pub use pipelines::change::PipelineChange;
+pub use pipelines::command::{NewPipelineRun, PipelineCommand, StageOrigin, StageStep};
+pub use pipelines::record::{
+    PIPELINE_LABEL, PipelineRun, ReplacedJob, STAGE_RERUNS_MAX, StageRecord,
 };
 pub use pools::change::PoolChange;
 pub use pools::{

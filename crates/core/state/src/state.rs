@@ -28,6 +28,7 @@ pub struct State {
     pub(crate) kept_mounts: BTreeMap<(Name, Name), crate::KeptMountsRecord>,
     pub(crate) schedules: BTreeMap<ScheduleId, crate::ScheduleRecord>,
     pub(crate) scheduled_specs: BTreeMap<ScheduleId, Arc<prism_spec::JobSpec>>,
+    pub(crate) pipelines: crate::pipelines::table::PipelineTable,
     pub(crate) agents: prism_agents::AgentTable,
     pub(crate) agent_programs: BTreeMap<prism_agents::Digest, crate::agents::index::StoredProgram>,
     pub(crate) agent_job_usage: BTreeMap<JobId, prism_agents::Usage>,

@@ -127,6 +127,10 @@ typed_id!(
     AgentId
 );
 typed_id!(
+    /// One run of a pipeline.
+    PipelineId
+);
+typed_id!(
     /// A schedule.
     ScheduleId
 );

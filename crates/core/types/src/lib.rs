@@ -62,6 +62,7 @@ mod scope;
 mod secret_patterns;
 pub mod service_net;
 mod signal;
+mod stage_state;
 mod states;
 mod stop_order;
 mod storage;
@@ -90,8 +91,8 @@ pub use fault::{Fault, codes};
 pub use grace::{GRACE, GRACE_VARIABLE, SHUTDOWN_GRACE_MAX, grace_of, grace_text};
 pub use histogram::Histogram;
 pub use id::{
-    AgentId, Fence, Id, IdError, InstanceId, JobId, NodeId, NodeNo, RunId, ScheduleId, TaskRef,
-    TokenId, UserId, WorkloadId, fence_of,
+    AgentId, Fence, Id, IdError, InstanceId, JobId, NodeId, NodeNo, PipelineId, RunId, ScheduleId,
+    TaskRef, TokenId, UserId, WorkloadId, fence_of,
 };
 pub use image::{ImageConfig, ImageHealthCheck, ResolvedImage};
 pub use inside::{DISK_VARIABLE, Endpoint, STDERR_VARIABLE, split_user, with_user};
@@ -106,7 +107,7 @@ pub use marker::{MessageMarker, reword_mount_failure};
 pub use name::{Name, NameError, nearest};
 pub use net::{IpRange, IpRangeError};
 pub use notes::{JobNotes, RunNote, RunNotes};
-pub use offer::{BucketState, DriverOffer, NodeOffers, VolumeAccess};
+pub use offer::{BucketState, DriverOffer, GpuDevice, NodeOffers, VolumeAccess};
 pub use output_digests::OutputDigests;
 pub use own_files::{DATABASE_SUFFIXES, DatabaseKind, FileSample, OwnDatabase, OwnFiles};
 pub use pages::{ExpectedPage, PageAccess, PageAnswer, PageRequest, PageResult};
@@ -122,6 +123,7 @@ pub use schedule::{MissedPolicy, OverlapPolicy, ScheduleOutcome};
 pub use scope::{Noun, Scope, Verb, implied_namespace};
 pub use secret_patterns::secret_patterns;
 pub use signal::signal_number;
+pub use stage_state::StageState;
 pub use states::{InstanceState, JobState, NodeState, TaskState};
 pub use stop_order::{QualifiedName, ServiceRelations, StopOrder};
 pub use storage::{DiskOrigin, NodeStorage, PoolSpace, StoredDisk};

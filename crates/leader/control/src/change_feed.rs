@@ -58,6 +58,10 @@ fn subject<'a>(state: &'a State, change: &'a Change) -> Option<(Noun, Option<&'a
         | Change::Job(JobChange::Spec(job, _))
         | Change::Job(JobChange::Sweep(job, _))
         | Change::Job(JobChange::Beam(job, ..)) => of_job(*job),
+        Change::Pipeline(prism_state::PipelineChange::Put(run)) => {
+            (Noun::Jobs, Some(&run.namespace))
+        }
+        Change::Pipeline(prism_state::PipelineChange::Removed(_)) => (Noun::Jobs, None),
         Change::Job(JobChange::Removed(_)) => (Noun::Jobs, None),
         Change::Cluster(ClusterChange::Node(_))
         | Change::Cluster(ClusterChange::NodeRemoved(_))
@@ -112,7 +116,7 @@ fn subject<'a>(state: &'a State, change: &'a Change) -> Option<(Noun, Option<&'a
 
 impl Control {
     /// Returns the resource types that changed after `position`, and advances it. Start at 0.
-    /// Sweeps count as jobs, and stacks as workloads.
+    /// Sweeps and pipelines count as jobs, and stacks as workloads.
     pub fn changes_after(&self, position: &mut u64, visibility: &Visibility) -> BTreeSet<Noun> {
         let feed = self.change_feed();
         let seen = std::mem::replace(position, feed.position);

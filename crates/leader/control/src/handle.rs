@@ -260,6 +260,11 @@ impl Control {
         self.shared.waits.subscribe(id)
     }
 
+    /// Subscribes to the starts and ends of pipeline runs.
+    pub fn await_pipeline_runs(&self) -> ChangeWaiter {
+        self.await_change(crate::waits::active_runs_key())
+    }
+
     /// A counter that increments on every commit, for waiting on any change.
     pub fn changed(&self) -> watch::Receiver<u64> {
         self.shared.changed.subscribe()

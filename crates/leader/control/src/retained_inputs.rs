@@ -1,4 +1,4 @@
-//! Keeps every node informed of the images and trees that a restart, rollback, schedule or agent may need.
+//! Keeps every node informed of the images and trees that a restart, rollback, schedule, stage or agent may need.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ const UPDATE_PAUSE: Duration = Duration::from_secs(1);
 const REPEAT: Duration = Duration::from_secs(600);
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(2), REPEAT);
 
-/// The images and trees of retained revisions, agents and schedules, which nodes must keep.
+/// The images and trees of retained revisions, agents, schedules and stages, which nodes must keep.
 pub fn collect(state: &State) -> RetainedInputs {
     let mut inputs = RetainedInputs::default();
     for (_, revision) in state.retained_revisions() {
@@ -27,7 +27,7 @@ pub fn collect(state: &State) -> RetainedInputs {
     for spec in state.agent_specs() {
         inputs.add(spec);
     }
-    for spec in state.scheduled_specs() {
+    for (_, _, spec) in state.deferred_specs() {
         if let ImageRef::Named(reference) = &spec.image
             && spec.image.digest().is_some()
         {

@@ -8,6 +8,11 @@ use prism_types::Id;
 use tokio::sync::Notify;
 use tokio::sync::futures::OwnedNotified;
 
+/// Stands for the set of active pipeline runs. No object has this ID.
+pub(crate) fn active_runs_key() -> Id {
+    Id::default()
+}
+
 /// The waiters for each object ID.
 #[derive(Debug, Default)]
 pub struct WaitRegistry(Mutex<HashMap<Id, WaitEntry>>);

@@ -116,6 +116,7 @@ pub(crate) fn event(event: &EventRecord) -> Value {
         Subject::Workload(id) => ("workload", json!(id), None),
         Subject::Agent(id) => ("agent", json!(id), None),
         Subject::Schedule(id) => ("schedule", json!(id), None),
+        Subject::Pipeline(id) => ("pipeline", json!(id), None),
     };
     let actor = event.audit.as_ref().map(|audit| match &audit.origin.actor {
         Actor::Token { name, .. } | Actor::Certificate(name) => name,

@@ -386,6 +386,8 @@ fn gateway_config(
     if let Some(extension) = &config.extension {
         extension.extend_gateway(config, &mut gateway)?;
     }
+    let pipelines = Arc::new(prism_pipelines::PipelineService);
+    gateway.services.push(pipelines);
     Ok(gateway)
 }
 

@@ -59,6 +59,7 @@ fn is_used(state: &State) -> bool {
         || state.sandboxes().next().is_some()
         || state.workloads().next().is_some()
         || state.schedules().next().is_some()
+        || state.pipeline_runs().next().is_some()
         || state.tokens().count() > 1
         || state.nodes().count() > 1
         || state.servers().count() > 1

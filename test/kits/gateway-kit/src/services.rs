@@ -39,6 +39,7 @@ impl TestServices {
             drain_timeout: Duration::from_millis(200),
             services: vec![
                 Arc::new(prism_webhooks::WebhookService),
+                Arc::new(prism_pipelines::PipelineService),
                 self.backups,
                 Arc::new(prism_federation::FederationService),
                 Arc::new(LoginProvider::new(

@@ -95,6 +95,10 @@ pub(super) fn example(op: Op) -> Value {
             json!({"job": "hello", "command": ["echo", "{index}"], "array": 3, "timeout": "5m"})
         }
         Op::SweepSubmit => sweep(&[2, 3]),
+        Op::PipelineSubmit => json!({"pipeline": "greet", "stages": [
+            {"job": "write", "command": "echo hello > word", "outputs": "word"},
+            {"job": "read", "command": "cat in/word", "inputs": [{"job": "write", "at": "in"}]},
+        ]}),
         Op::SweepExtend => sweep(&[1, 2, 3]),
         Op::SandboxCreate => json!({"name": "box", "timeout": "30m", "resources": {"cpu": "100m"}}),
         Op::WorkloadApply | Op::WorkloadPlan => {

@@ -235,7 +235,7 @@ impl ApiRequest {
     }
 
     /// Rejects a body on a route that takes none.
-    pub(crate) fn no_body(&self) -> ApiResult<()> {
+    pub fn no_body(&self) -> ApiResult<()> {
         let blank = self.body.iter().all(u8::is_ascii_whitespace);
         if blank || matches!(self.body.trim_ascii(), b"{}" | b"null") {
             Ok(())

@@ -17,7 +17,7 @@ use crate::handler::api_request::ApiRequest;
 const CURSOR_MAX: usize = 1024;
 
 /// Returns the requested page size.
-pub(crate) fn limit(request: &ApiRequest) -> ApiResult<usize> {
+pub fn limit(request: &ApiRequest) -> ApiResult<usize> {
     match request.query.number("limit") {
         None => Ok(LIMIT_DEFAULT as usize),
         Some(0) => Err(ApiError::invalid(format!(
@@ -46,7 +46,7 @@ pub(crate) fn order(request: &ApiRequest) -> ScanOrder {
 
 /// Parses the cursor, which marks the end of the previous page. `tag` prevents using one list's
 /// cursor on another list.
-pub(crate) fn cursor<T: FromStr>(request: &ApiRequest, tag: &str) -> ApiResult<Option<T>> {
+pub fn cursor<T: FromStr>(request: &ApiRequest, tag: &str) -> ApiResult<Option<T>> {
     let Some(text) = request.query.text("cursor") else {
         return Ok(None);
     };
@@ -64,7 +64,7 @@ pub(crate) fn cursor<T: FromStr>(request: &ApiRequest, tag: &str) -> ApiResult<O
 
 /// Builds a page from up to `limit + 1` items. The extra item shows that there is a next page.
 /// `cursor_key` returns an item's position for the cursor.
-pub(crate) fn page<T>(
+pub fn page<T>(
     mut items: Vec<T>,
     limit: usize,
     tag: &str,

@@ -104,7 +104,7 @@ impl Query {
     }
 
     /// Whether `state` matches the state filter.
-    pub(crate) fn matches_state(&self, state: &str) -> bool {
+    pub fn matches_state(&self, state: &str) -> bool {
         self.text("state").is_none() || self.words("state").any(|wanted| wanted == state)
     }
 
@@ -133,7 +133,7 @@ impl Query {
     }
 
     /// A flag; `None` when it is not given.
-    pub(crate) fn optional_flag(&self, name: &str) -> Option<bool> {
+    pub fn optional_flag(&self, name: &str) -> Option<bool> {
         self.text(name).map(|v| v == "true")
     }
 

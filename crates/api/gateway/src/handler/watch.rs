@@ -90,8 +90,8 @@ pub async fn job_end(
     .await
 }
 
-/// Like [`job_end`], for any condition on a job or sandbox.
-pub(crate) async fn until(
+/// Like [`job_end`], for any condition on a job, sandbox or pipeline run.
+pub async fn until(
     app: &Arc<App>,
     request: &ApiRequest,
     target: (prism_types::Id, Duration),

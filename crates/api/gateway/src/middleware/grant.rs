@@ -94,9 +94,14 @@ pub(super) async fn select(app: &App, request: &ApiRequest) -> ApiResult<Option<
         && (request.params.is_empty() || route.method == Method::Put);
     let find = |s: &State| {
         let by_id = namespace_of(s, id).filter(is_visible);
+        // Pipelines share the scope of jobs, but not their names.
+        let exists = |home: &Name| match route.path.starts_with("/api/v1/pipelines") {
+            true => s.find_pipeline_run(id, &Visibility::of(home)).is_ok(),
+            false => exists_in(s, route.resource_type, id, home),
+        };
         by_id
             .or(selected)
-            .or_else(|| home.filter(|home| creates || exists_in(s, route.resource_type, id, home)))
+            .or_else(|| home.filter(|home| creates || exists(home)))
     };
     match app.control.read(find).await.filter(is_visible) {
         Some(namespace) => caller.in_namespace(&namespace, route).map(Some),
@@ -126,6 +131,7 @@ fn namespace_of(s: &State, id: &str) -> Option<Name> {
         .or_else(|| Some(&s.instance(id.parse().ok()?)?.spec.namespace))
         .or_else(|| Some(&s.workload(id.parse().ok()?)?.namespace))
         .or_else(|| Some(&s.schedule(id.parse().ok()?)?.namespace))
+        .or_else(|| Some(&s.pipeline_run(id.parse().ok()?)?.namespace))
         .or_else(|| Some(&s.agents().agent(id.parse().ok()?)?.namespace))
         .cloned()
 }

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 
 use prism_spec::{Attachments, ImageRef, InstanceSpec, IsolationSpec, NamedVolume};
 use prism_state::{
-    NodeMismatch, NodeRecord, State, instance_mismatch, lacks_attached, lacks_isolation_or_image,
-    lacks_shared_volumes, unmet_constraint,
+    NodeMismatch, NodeRecord, State, instance_mismatch, lacks_attached, lacks_gpus,
+    lacks_isolation_or_image, lacks_shared_volumes, unmet_constraint,
 };
 use prism_types::{Bytes, FailureCause, Id, Name, NodeId, Rejection, Resources};
 
@@ -69,7 +69,7 @@ pub(crate) fn field_error(field: &str, e: Rejection) -> ApiError {
 }
 
 /// Removes the volumes created for a submission, if it was definitely rejected.
-pub(crate) async fn roll_back_volumes(app: &App, attached: &Attachments, rejection: &Rejection) {
+pub async fn roll_back_volumes(app: &App, attached: &Attachments, rejection: &Rejection) {
     let is_certain = rejection.outcome == prism_types::Outcome::NotApplied;
     let owned = attached
         .volumes
@@ -334,6 +334,7 @@ impl AdmissionRequest<'_> {
             let mismatch = match &instance {
                 Some(spec) => instance_mismatch(node, spec),
                 None => lacks_isolation_or_image(node, self.image, self.isolation)
+                    .or_else(|| lacks_gpus(node, &attached.placement, self.resources.gpu))
                     .or_else(|| lacks_attached(node, &attached)),
             };
             mismatch

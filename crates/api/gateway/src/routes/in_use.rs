@@ -106,14 +106,16 @@ pub(crate) fn secret_user(state: &State, namespace: &Name, name: &str) -> Option
     .or_else(|| agent_user(state, true, uses))
 }
 
-/// A schedule that uses the image, by its pinned reference or its name.
+/// A schedule or pipeline that uses the image, by its pinned reference or its name.
 pub(crate) fn schedule_using_image(
     state: &State,
     is_meant: impl Fn(&str) -> bool,
 ) -> Option<String> {
-    let user = state.scheduled_specs().find(|spec| match &spec.image {
-        ImageRef::Named(own) => is_meant(own) || own.split('@').next().is_some_and(&is_meant),
-        ImageRef::Host => false,
-    })?;
-    Some(format!("schedule {}", user.name))
+    let (kind, name, _) = state
+        .deferred_specs()
+        .find(|(_, _, spec)| match &spec.image {
+            ImageRef::Named(own) => is_meant(own) || own.split('@').next().is_some_and(&is_meant),
+            ImageRef::Host => false,
+        })?;
+    Some(format!("{kind} {name}"))
 }

@@ -33,7 +33,7 @@ pub mod auth {
 
 /// Filters and pages lists.
 pub mod list {
-    pub use crate::handler::list::{Filter, paginate};
+    pub use crate::handler::list::{Filter, cursor, limit, page, paginate};
 }
 
 /// Builds successful responses.
@@ -50,7 +50,7 @@ pub mod stream {
 
 /// Waits on behalf of a caller.
 pub mod watch {
-    pub use crate::handler::watch::{bounded, job_end};
+    pub use crate::handler::watch::{bounded, job_end, until};
 }
 
 /// A feature of the leader, with its routes, state and background work.

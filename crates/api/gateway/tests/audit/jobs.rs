@@ -10,6 +10,7 @@ pub async fn jobs_and_sweeps() -> Vec<Op> {
     let job = r#"{"job": "j", "command": ["x"]}"#;
     a.check(Op::JobSubmit, "", job).await;
     assert_eq!(a.events().await[0]["namespace"], "default");
+    a.check(Op::JobUpdate, "j?priority=1", "").await;
     a.check(Op::JobPause, "j", "").await;
     a.check(Op::JobResume, "j", "").await;
     a.check(Op::JobCancel, "j", "").await;
@@ -18,6 +19,7 @@ pub async fn jobs_and_sweeps() -> Vec<Op> {
     a.check(Op::JobRemove, "j", "").await;
     let sweep = r#"{"sweep": "s", "command": ["x"], "space": {"x": [1]}}"#;
     a.check(Op::SweepSubmit, "", sweep).await;
+    a.check(Op::SweepUpdate, "s?concurrency=1", "").await;
     a.check(Op::SweepPause, "s", "").await;
     a.check(Op::SweepResume, "s", "").await;
     a.check(Op::SweepCancel, "s", "").await;
@@ -37,6 +39,16 @@ pub async fn model_limits() -> Vec<Op> {
     let price = r#"{"model": "m", "input": 1, "output": 2}"#;
     a.check(Op::ModelPriceSet, "", price).await;
     a.check(Op::ModelPriceRemove, "?model=m", "").await;
+    a.finish().await
+}
+
+pub async fn pipelines() -> Vec<Op> {
+    let a = Auditor::without_node(config()).await;
+    let pipeline = r#"{"pipeline": "p", "stages": [{"job": "j", "command": ["x"]}]}"#;
+    a.check(Op::PipelineSubmit, "", pipeline).await;
+    a.check(Op::PipelineCancel, "p", "").await;
+    a.get("pipelines/p?wait=60s").await;
+    a.check(Op::PipelineRemove, "p", "").await;
     a.finish().await
 }
 

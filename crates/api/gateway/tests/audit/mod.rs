@@ -39,6 +39,7 @@ async fn every_writing_route_is_audited_as_designed() {
         instances::workloads().boxed_local(),
         jobs::jobs_and_sweeps().boxed_local(),
         jobs::model_limits().boxed_local(),
+        jobs::pipelines().boxed_local(),
         jobs::schedules().boxed_local(),
         users::logins().boxed_local(),
         volume_data::operations().boxed_local(),

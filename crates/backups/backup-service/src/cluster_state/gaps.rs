@@ -18,9 +18,11 @@ fn omitted(state: &State) -> Option<String> {
             .any(|node| !node.record().offers.managed_volumes.is_empty());
     let has_uploads = programs().any(|spec| !spec.tree_digests().is_empty())
         || state.has_job_trees()
-        || (state.scheduled_specs()).any(|spec| !spec.project.trees.is_empty());
-    let has_outputs =
-        state.has_job_outputs() || state.scheduled_specs().any(|spec| spec.has_outputs());
+        || (state.deferred_specs()).any(|(_, _, spec)| !spec.project.trees.is_empty());
+    let has_outputs = state.has_job_outputs()
+        || state
+            .deferred_specs()
+            .any(|(_, _, spec)| spec.has_outputs());
     let has_keys = state.secrets().next().is_some() || state.webhooks().next().is_some();
     let kinds = [
         (has_volumes, "the contents of volumes"),

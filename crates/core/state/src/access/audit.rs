@@ -195,6 +195,7 @@ pub(crate) fn with_namespace(state: &State, subject: Subject) -> AuditSubject {
         Subject::Job(id) => state.job(*id).map(|job| job.spec().namespace.clone()),
         Subject::Sandbox(id) => state.sandbox(*id).map(|s| s.spec.namespace.clone()),
         Subject::Schedule(id) => state.schedule(*id).map(|s| s.namespace.clone()),
+        Subject::Pipeline(id) => state.pipeline_run(*id).map(|it| it.namespace.clone()),
         Subject::Workload(id) => match state.workload(*id) {
             Some(workload) => Some(workload.namespace.clone()),
             None => state.sent_service(*id).map(|sent| sent.namespace.clone()),

@@ -170,6 +170,8 @@ pub enum Subject {
     Schedule(ScheduleId),
     /// An agent.
     Agent(prism_types::AgentId),
+    /// A run of a pipeline.
+    Pipeline(prism_types::PipelineId),
 }
 
 /// An entry in the event log, stored under `events/SEQ`.

@@ -75,6 +75,19 @@ impl<'a> ChangeBuilder<'a> {
         }
     }
 
+    /// Changes the tasks of a job that this decision adds, which [`Self::job`] cannot find yet.
+    pub fn edit_added_job(&mut self, job: &Job, edit: impl FnOnce(&mut ChangeBuilder<'_>)) {
+        let mut inner = ChangeBuilder::new(self.state, self.now);
+        inner.jobs.insert(job.id(), JobDraft::new(job));
+        edit(&mut inner);
+        settle::settle(&mut inner);
+        self.changes.append(&mut inner.changes);
+        self.events.append(&mut inner.events);
+        if let Some(draft) = inner.jobs.remove(&job.id()) {
+            draft.into_changes(job.id(), &mut self.changes);
+        }
+    }
+
     /// Returns the job's current record without creating a draft.
     pub fn record(&self, id: JobId) -> Option<&crate::JobRecord> {
         let drafted = self.jobs.get(&id).map(JobDraft::record);
@@ -387,6 +400,7 @@ fn namespace_of(state: &State, changes: &[Change], subject: &Subject) -> Option<
             })
         }
         Subject::Schedule(id) => state.schedule(*id).map(|s| s.namespace.clone()),
+        Subject::Pipeline(id) => state.pipeline_run(*id).map(|it| it.namespace.clone()),
         Subject::Workload(id) => state.workload(*id).map(|w| w.namespace.clone()),
         Subject::Agent(id) => state.agents.agent(*id).map(|a| a.namespace.clone()),
         Subject::Namespace(name) => Some(name.clone()),

@@ -39,6 +39,7 @@ impl State {
                 None => sent_name(self.sent_service(*id)?),
             },
             Subject::Schedule(id) => format!("schedule/{}", self.schedule(*id)?.name),
+            Subject::Pipeline(id) => format!("pipeline/{}", self.pipeline_run(*id)?.name),
             Subject::Agent(id) => format!("agent/{}", self.agents().agent(*id)?.name),
             Subject::Node(id) => format!("node/{}", self.node(*id)?.record().name),
             Subject::Cluster | Subject::Namespace(_) | Subject::Token(_) => return None,
@@ -70,6 +71,11 @@ pub(super) fn of_created(subject: &Subject, changes: &[Change]) -> Option<String
             if it.id == *id =>
         {
             Some(format!("schedule/{}", it.name))
+        }
+        (Subject::Pipeline(id), Change::Pipeline(crate::PipelineChange::Put(it)))
+            if it.id == *id =>
+        {
+            Some(format!("pipeline/{}", it.name))
         }
         (Subject::Workload(id), Change::Federation(FederationChange::Service(it)))
             if it.id == *id =>

@@ -34,7 +34,7 @@ impl State {
         let jobs = self
             .resident_jobs()
             .map(|job| &**job.spec())
-            .chain(self.scheduled_specs());
+            .chain(self.deferred_specs().map(|(_, _, spec)| spec));
         let mut used = BTreeSet::from_iter(jobs.filter_map(|it| key(&it.namespace, &it.image)));
         used.extend(
             self.retained_revisions()
@@ -67,11 +67,11 @@ impl State {
         if let Some(version) = self.agent_type_using(false, uses) {
             return Some(version);
         }
-        if let Some(spec) = self
-            .scheduled_specs()
-            .find(|it| key(&it.namespace, &it.image) == own)
+        if let Some((kind, name, _)) = self
+            .deferred_specs()
+            .find(|(_, _, it)| key(&it.namespace, &it.image) == own)
         {
-            return Some(format!("schedule {}", spec.name));
+            return Some(format!("{kind} {name}"));
         }
         let mut jobs = self.active_jobs().map(|job| &**job.spec());
         if let Some(spec) = jobs.find(|it| key(&it.namespace, &it.image) == own) {

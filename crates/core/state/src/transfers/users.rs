@@ -98,12 +98,9 @@ impl<'a> UserIndex<'a> {
                 None,
             ));
         }
-        for spec in state.scheduled_specs() {
-            index.add(DataUser::new(
-                format!("schedule {}", spec.name),
-                &spec.attached,
-                None,
-            ));
+        for (kind, name, spec) in state.deferred_specs() {
+            let user = format!("{kind} {name}");
+            index.add(DataUser::new(user, &spec.attached, None));
         }
         index
     }

@@ -58,7 +58,7 @@ impl State {
         let members = BTreeSet::from_iter(members.iter().map(|w| w.id));
         let mut users: Vec<&Attachments> = Vec::new();
         users.extend(self.agent_specs().map(|spec| &spec.attached));
-        users.extend(self.scheduled_specs().map(|spec| &spec.attached.0));
+        users.extend(self.deferred_specs().map(|(_, _, spec)| &spec.attached.0));
         for job in self.active_jobs() {
             users.push(&job.spec().attached.0);
         }

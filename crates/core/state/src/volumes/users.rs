@@ -68,8 +68,8 @@ impl State {
                 None => add("sandbox", &sandbox.id, keys),
             }
         }
-        for spec in self.scheduled_specs() {
-            add("schedule", &spec.name, mounted(&spec.attached));
+        for (kind, name, spec) in self.deferred_specs() {
+            add(kind, name, mounted(&spec.attached));
         }
         for (digest, stored) in &self.agent_programs {
             let keys = mounted(&stored.program.instance.attached);

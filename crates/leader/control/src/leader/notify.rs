@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use prism_state::{
-    AgentStateChange, Change, ClusterChange, InstanceChange, JobChange, Parent,
+    AgentStateChange, Change, ClusterChange, InstanceChange, JobChange, Parent, PipelineChange,
     ScheduleRecordChange, WorkloadRecordChange,
 };
 
@@ -77,6 +77,11 @@ impl Control {
                 | Change::Agent(AgentStateChange::ProgramRemoved(_))
                 | Change::Schedule(ScheduleRecordChange::Spec(..))
                 | Change::Schedule(ScheduleRecordChange::Removed(_)) => {
+                    self.shared.revisions_changed.notify_one();
+                }
+                Change::Pipeline(PipelineChange::Put(run)) => self.shared.waits.changed(run.id.0),
+                Change::Pipeline(PipelineChange::Spec(..) | PipelineChange::SpecRemoved(..)) => {
+                    self.shared.waits.changed(crate::waits::active_runs_key());
                     self.shared.revisions_changed.notify_one();
                 }
                 Change::Build(prism_state::BuildChange::Put(record)) => {

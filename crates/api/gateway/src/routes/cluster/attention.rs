@@ -74,7 +74,11 @@ pub(crate) fn list(
                 found.extend(halted.take(SHOWN));
             }
             // These retry or finish by themselves. A stack's services are workloads.
-            WorkType::Job | WorkType::Sweep | WorkType::Build | WorkType::Stack => {}
+            WorkType::Job
+            | WorkType::Sweep
+            | WorkType::Pipeline
+            | WorkType::Build
+            | WorkType::Stack => {}
         }
     }
     found

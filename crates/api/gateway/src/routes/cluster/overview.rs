@@ -89,6 +89,12 @@ fn count_work(state: &State, kind: WorkType, visibility: &Visibility) -> WorkCou
                 .filter(|it| is_visible(&it.namespace))
                 .map(|it| it.finished.is_none()),
         ),
+        WorkType::Pipeline => count_active(
+            state
+                .pipeline_runs()
+                .filter(|it| is_visible(&it.namespace))
+                .map(|it| it.is_active()),
+        ),
         WorkType::Schedule => {
             let all = state.schedules();
             (all.filter(|it| is_visible(&it.namespace)).count(), None)

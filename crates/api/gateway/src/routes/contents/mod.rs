@@ -75,7 +75,8 @@ pub(crate) async fn write(app: &App, request: &ApiRequest) -> ApiResult<Response
     Ok(response::no_content())
 }
 
-pub(crate) fn digests(project: &Project) -> Vec<&str> {
+/// The digests of the manifests of a job's trees.
+pub fn digests(project: &Project) -> Vec<&str> {
     project
         .trees
         .iter()
@@ -89,7 +90,7 @@ fn hold(namespace: &Name, trees: &[&str]) -> DataCall {
 }
 
 /// Refuses a job or workload whose trees are not fully uploaded.
-pub(crate) async fn check(app: &App, namespace: &Name, trees: &[&str]) -> ApiResult<()> {
+pub async fn check(app: &App, namespace: &Name, trees: &[&str]) -> ApiResult<()> {
     if !trees.is_empty() {
         call(app, hold(namespace, trees))
             .await
@@ -118,7 +119,7 @@ pub async fn replicate(
 }
 
 /// Pins a job's trees on every server. The leader pins those of other work.
-pub(crate) async fn keep(app: &App, spec: &JobSpec, job: JobId) {
+pub async fn keep(app: &App, spec: &JobSpec, job: JobId) {
     if spec.project.trees.is_empty() && !spec.has_outputs() {
         return;
     }

@@ -37,6 +37,7 @@ fn subject(subject: &Subject) -> String {
         Subject::Task(id, index) => format!("{id}.{index}"),
         Subject::Sandbox(id) => id.to_string(),
         Subject::Schedule(id) => id.to_string(),
+        Subject::Pipeline(id) => id.to_string(),
         Subject::Workload(id) => id.to_string(),
         Subject::Agent(id) => id.to_string(),
         Subject::Token(id) => id.to_string(),

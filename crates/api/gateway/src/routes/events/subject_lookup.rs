@@ -158,8 +158,23 @@ impl Lookup<'_> {
         }
     }
 
+    /// The run of the event that the client resumes from, or else the pipeline's newest.
+    fn pipeline(&self, name: &str) -> NameMatch {
+        if let Some(Subject::Pipeline(id)) = self.last.map(|last| &last.subject)
+            && let Some(run) = self.state.pipeline_run(*id)
+            && run.name.as_str() == name
+            && self.visibility.searches(&run.namespace)
+        {
+            return Some((MatchRank::CursorSubject, Ok(id.to_string())));
+        }
+        match self.state.find_pipeline_run(name, self.visibility) {
+            Err(error) if error.reason == Reason::NotFound => None,
+            found => Some((MatchRank::Current, found.map(|it| it.id.to_string()))),
+        }
+    }
+
     /// Looks up the name in each resource type, in order of preference. Includes each type's event families.
-    fn candidates(&self, name: &str) -> [(&'static str, &'static [&'static str], NameMatch); 8] {
+    fn candidates(&self, name: &str) -> [(&'static str, &'static [&'static str], NameMatch); 9] {
         let stable_match = |id: Option<String>| {
             let rank = match self.last {
                 Some(last) if Some(super::subject(&last.subject)) == id => MatchRank::CursorSubject,
@@ -189,6 +204,7 @@ impl Lookup<'_> {
             ("workload", &["workload", "instance"], self.workload(name)),
             ("agent", &["agent"], self.agent(name)),
             ("schedule", &["schedule"], self.schedule(name)),
+            ("pipeline", &["pipeline"], self.pipeline(name)),
             ("node", &["node", "member", "server"], stable_match(node)),
             (
                 "namespace",

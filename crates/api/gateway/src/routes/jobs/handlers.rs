@@ -29,7 +29,7 @@ impl LeaderService for JobRoutes {
 
 impl App {
     /// Ensures that large submissions are parsed one at a time.
-    pub(crate) async fn lock_submissions(&self) -> OwnedMutexGuard<()> {
+    pub async fn lock_submissions(&self) -> OwnedMutexGuard<()> {
         self.locks.turn(".submissions".to_owned()).await
     }
 }
@@ -38,7 +38,7 @@ static HANDLERS: &[Handler] = handlers! { |app, request|
     JobProgress => job_progress::get(app, &request),
     JobList => jobs::list(app, &request),
     JobGet => jobs::get(app, &request),
-    JobCancel | JobRetry | JobPause | JobResume => jobs::handle_change(app, request),
+    JobCancel | JobRetry | JobUpdate | JobPause | JobResume => jobs::handle_change(app, request),
     JobRemove | SweepRemove => jobs::remove(app, &request),
     JobFiles => outputs::list(app, &request),
     JobFile => outputs::get(app, &request),
@@ -56,6 +56,7 @@ static HANDLERS: &[Handler] = handlers! { |app, request|
     SweepBeams => sweeps::beams(app, &request),
     SweepAnalysis => sweeps::analysis(app, &request),
     SweepResults => sweeps::results(app, &request),
-    SweepCancel | SweepPause | SweepResume | SweepExtend | SweepFinish => sweeps::act(app, request),
+    SweepCancel | SweepPause | SweepResume | SweepExtend | SweepFinish | SweepUpdate =>
+        sweeps::act(app, request),
     JobTasks => tasks::list(app, &request),
 };

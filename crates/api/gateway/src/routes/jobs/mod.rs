@@ -14,16 +14,18 @@ pub(crate) mod resubmit;
 pub(crate) mod results;
 pub(crate) mod retry;
 pub(crate) mod schedules;
+pub(crate) mod stage_cache;
 pub(crate) mod submit;
 pub(crate) mod sweeps;
 pub(crate) mod tasks;
+mod update;
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
 use axum::body::Body;
 use axum::http::Response;
-use prism_api::{JobKind, JobView, Op, SelectedJobView, TaskCounts};
+use prism_api::{JobInputView, JobKind, JobView, Op, SelectedJobView, TaskCounts};
 use prism_spec::{JobSpec, MicroVmSpec, TaskSpec, Work};
 use prism_state::{Command, Counts, Job, JobCommand, State, Visibility, infeasible_reason};
 use prism_types::{JobId, JobState, TaskState};
@@ -39,7 +41,8 @@ pub(crate) fn no_tasks() -> TaskCounts {
     counts(Counts::default())
 }
 
-pub(crate) fn counts(counts: Counts) -> TaskCounts {
+/// Converts a job's counts to their API view.
+pub fn counts(counts: Counts) -> TaskCounts {
     let of = |state| u64::from(counts.of(state));
     TaskCounts {
         total: u64::from(counts.total()),
@@ -67,7 +70,7 @@ pub(crate) fn add(a: &TaskCounts, b: &TaskCounts) -> TaskCounts {
 }
 
 /// Returns `None` for an empty string.
-pub(crate) fn non_empty(text: &str) -> Option<String> {
+pub fn non_empty(text: &str) -> Option<String> {
     (!text.is_empty()).then(|| text.to_owned())
 }
 
@@ -81,6 +84,20 @@ pub(crate) fn after_jobs(state: &State, job: &Job) -> Option<Vec<SelectedJobView
         other_active: selected.other_active,
     });
     (!names.is_empty()).then(|| views.collect())
+}
+
+/// The jobs that `inputs` selected, if there are any.
+fn inputs(state: &State, job: &Job) -> Option<Vec<JobInputView>> {
+    let written = job.spec().attached.job_inputs.iter();
+    let pairs = written.zip(&job.record().resolved.inputs);
+    let views = pairs.map(|(input, resolved)| JobInputView {
+        name: (state.job(resolved.job))
+            .map_or_else(|| input.source.clone(), |it| it.spec().name.to_string()),
+        id: resolved.job,
+        trial: resolved.trial(),
+        at: input.at.clone(),
+    });
+    Some(Vec::from_iter(views)).filter(|views| !views.is_empty())
 }
 
 /// A job's view. Lists omit the fields that `detailed` adds.
@@ -111,6 +128,7 @@ pub fn view(state: &State, job: &Job, detailed: bool) -> JobView {
         group: spec.group.as_ref().map(ToString::to_string),
         after: spec.after.clone(),
         after_jobs: after_jobs(state, job),
+        inputs: inputs(state, job),
         labels: spec.labels.clone(),
         reason: record.cancel,
         message: non_empty(&record.message),
@@ -243,6 +261,7 @@ pub async fn change(app: &Arc<App>, request: &ApiRequest, sweep: bool) -> ApiRes
     let command = match (request.route.op, tasks) {
         (Op::JobRetry, tasks) => retry::command(app, request, id, tasks).await?,
         (Op::JobCancel, Some(tasks)) => Command::Job(JobCommand::CancelTasks { id, tasks }),
+        (Op::JobUpdate | Op::SweepUpdate, _) => update::command(app, request, id).await?,
         (Op::SweepFinish, _) => Command::Job(JobCommand::FinishSweep { id }),
         (Op::JobPause | Op::SweepPause, _) => Command::Job(JobCommand::Pause { id }),
         (Op::JobResume | Op::SweepResume, _) => Command::Job(JobCommand::Resume { id }),

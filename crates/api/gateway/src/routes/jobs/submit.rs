@@ -16,11 +16,11 @@ use crate::handler::api_error::{ApiError, ApiResult, unexpected_reply};
 use crate::handler::api_request::ApiRequest;
 use crate::handler::effect::EffectTracker;
 use crate::middleware::idempotency;
-use crate::routes::admission::AdmissionRequest;
+use crate::routes::admission::{AdmissionMode, AdmissionRequest};
 use crate::routes::{contents, jobs};
 
 /// Bodies up to this size are parsed inline instead of on a blocking thread.
-pub(crate) const INLINE_PARSE_BYTES_MAX: usize = 16 << 10;
+pub const INLINE_PARSE_BYTES_MAX: usize = 16 << 10;
 
 impl From<SpecError> for ApiError {
     fn from(error: SpecError) -> Self {
@@ -110,6 +110,19 @@ pub(crate) async fn admit_job(
     let trees = contents::digests(&spec.project);
     contents::check(app, &spec.namespace, &trees).await?;
     contents::replicate(app, effect, &spec.namespace, &trees, contents::COPY_WAIT).await?;
+    admit_work(app, id, spec, rights, caller, fit, AdmissionMode::Apply).await
+}
+
+/// Checks a job against the caller's rights and the nodes, and resolves its image and volumes.
+pub async fn admit_work(
+    app: &App,
+    id: JobId,
+    spec: &mut prism_spec::JobSpec,
+    rights: prism_types::Rights,
+    caller: Option<prism_types::TokenId>,
+    fit: Option<bool>,
+    mode: AdmissionMode,
+) -> ApiResult<()> {
     app.control
         .read(|s| super::pool_admission::check_names(s, spec))
         .await?;
@@ -139,7 +152,7 @@ pub(crate) async fn admit_job(
         rights,
         caller,
     };
-    match work.admit(app, fit).await {
+    match work.run(app, fit, mode).await.map(drop) {
         Err(rejection) => {
             app.control
                 .read(|s| super::pool_admission::reconsider(s, spec, rejection))
@@ -150,7 +163,7 @@ pub(crate) async fn admit_job(
 }
 
 /// Gives the request's namespace to a spec that has none. Fails if the query and the spec disagree.
-pub(crate) fn apply_query_namespace(
+pub fn apply_query_namespace(
     visibility: &prism_state::Visibility,
     namespace: &mut prism_types::Name,
 ) -> ApiResult<()> {
@@ -182,7 +195,7 @@ pub(crate) async fn is_new_request(app: &App, key: Option<&prism_state::Idempote
 
 /// Rejects submissions when memory is low. All results are held in memory, so a server that is
 /// OOM-killed could not start again.
-pub(crate) async fn check_memory(app: &App) -> ApiResult<()> {
+pub async fn check_memory(app: &App) -> ApiResult<()> {
     let used = app.control.read(State::leader_footprint).await;
     let Some(memory) = app.config.memory.filter(|memory| used.0 > memory.0 / 2) else {
         return Ok(());
@@ -210,7 +223,7 @@ pub(crate) async fn read(kind: WireKind, body: Bytes) -> ApiResult<prism_spec::S
 }
 
 /// Derives a 64-bit seed from `entropy`, of which an ID uses only a part.
-pub(crate) fn seed(entropy: u128) -> u64 {
+pub fn seed(entropy: u128) -> u64 {
     let low = u64::try_from(entropy & u128::from(u64::MAX)).unwrap_or_default();
     let high = u64::try_from(entropy >> 64).unwrap_or_default();
     low ^ high.rotate_left(32)

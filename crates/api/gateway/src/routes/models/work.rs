@@ -29,7 +29,7 @@ const fn logs_op(kind: WorkType) -> Op {
         WorkType::Agent => Op::AgentLogs,
         WorkType::Sandbox | WorkType::Build => Op::SandboxLogs,
         WorkType::Workload | WorkType::Stack => Op::WorkloadLogs,
-        WorkType::Job | WorkType::Sweep | WorkType::Schedule => Op::JobLogs,
+        WorkType::Job | WorkType::Sweep | WorkType::Schedule | WorkType::Pipeline => Op::JobLogs,
     }
 }
 
@@ -119,7 +119,9 @@ impl MeteredWork {
             WorkType::Agent => Op::AgentResume,
             WorkType::Sandbox | WorkType::Build => Op::SandboxTimeout,
             WorkType::Workload | WorkType::Stack => Op::WorkloadScale,
-            WorkType::Job | WorkType::Sweep | WorkType::Schedule => Op::JobResume,
+            WorkType::Job | WorkType::Sweep | WorkType::Schedule | WorkType::Pipeline => {
+                Op::JobResume
+            }
         };
         if !request.may_call(op) {
             return Err(self.forbidden("change"));

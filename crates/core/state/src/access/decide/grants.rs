@@ -162,9 +162,9 @@ fn check_unused(
         let (id, spec) = (job.id(), job.spec());
         check("job", &id, &spec.namespace, &spec.attached.publish, &[])?;
     }
-    for spec in state.scheduled_specs() {
+    for (kind, name, spec) in state.deferred_specs() {
         let ports = &spec.attached.publish;
-        check("schedule", &spec.name, &spec.namespace, ports, &[])?;
+        check(kind, name, &spec.namespace, ports, &[])?;
     }
     for it in state
         .sandboxes()

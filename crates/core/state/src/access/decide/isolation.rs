@@ -94,8 +94,8 @@ fn shared_kernel_work(state: &State, name: &Name) -> Option<String> {
     if let Some(version) = state.agent_type_using(false, shares) {
         return Some(version);
     }
-    if let Some(spec) = state.scheduled_specs().find(|spec| job_shares(spec)) {
-        return Some(format!("schedule {}", spec.name));
+    if let Some((kind, name, _)) = state.deferred_specs().find(|(_, _, it)| job_shares(it)) {
+        return Some(format!("{kind} {name}"));
     }
     if let Some(job) = state.active_jobs().find(|job| job_shares(&job.spec)) {
         return Some(format!("job {}", job.id()));

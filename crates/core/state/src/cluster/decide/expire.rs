@@ -116,6 +116,7 @@ pub(crate) fn record_snapshot_removal(
 pub(crate) fn expire(d: &mut ChangeBuilder<'_>, expiry: &Expiry) -> Reply {
     let (state, now) = (d.state, d.now);
     expire_jobs(d, expiry);
+    crate::pipelines::decide::expire::expire(d, expiry.by_age, RETENTION_MIN);
     for removed in state.index.cluster.removed.values() {
         let surplus = removed.len().saturating_sub(TOMBSTONES_MAX);
         let expired = removed.iter().enumerate().take_while(|(n, (at, _))| {
@@ -154,6 +155,7 @@ fn expire_jobs(d: &mut ChangeBuilder<'_>, expiry: &Expiry) -> ExpiryCursor {
     let budgeted = namespaces.iter_mut().filter(|it| it.1.age.is_some());
     let share = fair_limit(budgeted.map(|it| it.2.memory()).collect(), expiry.budget.0);
     let needed = LazyCell::new(|| ActiveDependencies::of(state));
+    let of_runs = BTreeSet::from_iter(state.active_pipeline_runs().flat_map(|run| run.jobs()));
     let (mut keys, mut cursor) = (0, ExpiryCursor::default());
     for (name, limits, mut remaining) in namespaces {
         let earlier = expiry.cursor.0.get(name);
@@ -178,6 +180,7 @@ fn expire_jobs(d: &mut ChangeBuilder<'_>, expiry: &Expiry) -> ExpiryCursor {
             let job = state.job(id)?;
             let is_in_use = expiry.in_use.contains(&id)
                 || needed.dependent_of(job).is_some()
+                || of_runs.contains(&id)
                 || state.agents.job_step(id).is_some()
                 || is_held_for_home(job, now) && exceeded_share.is_none();
             if !is_in_use && !remaining.shadows_older(job) && !failures.try_exempt(state, job, now)

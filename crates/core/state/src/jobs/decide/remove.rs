@@ -39,6 +39,13 @@ pub(crate) fn on_request(d: &mut ChangeBuilder<'_>, id: JobId) -> Result<Reply, 
             other.id()
         ));
     }
+    let mut runs = d.state.active_pipeline_runs();
+    if let Some(run) = runs.find(|run| run.jobs().any(|it| it == id)) {
+        return reject(format!(
+            "pipeline {} ({}) needs {name} and is still active; wait for it, or cancel it",
+            run.name, run.id
+        ));
+    }
     crate::agents::decide::jobs::check_unlinked(d.state, id, "rm")?;
     let why = d.by_caller();
     with_tombstone(d, job, why);
@@ -92,7 +99,7 @@ pub(crate) fn without_tombstone(d: &mut ChangeBuilder<'_>, job: &Job) -> u64 {
     keys
 }
 
-/// Returns changes that delete the blobs that no job or schedule references after `changes`.
+/// Returns changes that delete the blobs that no job, schedule or stage references after `changes`.
 pub(crate) fn unused_files(state: &State, changes: &[Change]) -> Vec<Change> {
     let (mut released, mut referenced) = (BTreeMap::<&str, u64>::new(), BTreeSet::new());
     for change in changes {
@@ -106,6 +113,9 @@ pub(crate) fn unused_files(state: &State, changes: &[Change]) -> Vec<Change> {
             Change::Schedule(ScheduleRecordChange::Spec(id, spec)) => {
                 referenced.extend(Footprints::contents(spec).into_keys());
                 state.scheduled_spec(*id)
+            }
+            Change::Pipeline(crate::PipelineChange::SpecRemoved(id, stage)) => {
+                state.stage_spec(*id, *stage)
             }
             _ => continue,
         };

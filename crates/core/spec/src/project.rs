@@ -14,7 +14,7 @@ use crate::limits;
 /// mounted rather than uploaded.
 pub const PACKAGES_VARIABLE: &str = "INSTALLED_PACKAGES_SHA256";
 
-/// A job's uploaded directories, outputs and repeat count.
+/// A job's uploaded directories and outputs, and how its tasks receive and report values.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Project {
@@ -27,6 +27,15 @@ pub struct Project {
     /// Number of seeds to run everything with; 0 disables seeding.
     #[serde(skip_serializing_if = "is_default")]
     pub repeat: u32,
+    /// For a map over a table, the names of its columns.
+    #[serde(skip_serializing_if = "is_default")]
+    pub columns: Vec<String>,
+    /// The parameters of a sweep that are passed as a flag or left out.
+    #[serde(skip_serializing_if = "is_default")]
+    pub flags: Vec<String>,
+    /// A [`crate::MetricPattern`] that reads a sweep's objective from text.
+    #[serde(skip_serializing_if = "is_default")]
+    pub metric_pattern: Option<String>,
 }
 
 /// An uploaded directory. At the working directory, each task gets its own writable view; elsewhere it is read-only.
@@ -129,6 +138,13 @@ pub struct ManifestEntry {
     pub link: Option<String>,
 }
 
+impl ManifestEntry {
+    /// Whether the entry is a file or link outside Python's caches.
+    pub(crate) fn affects_version(&self) -> bool {
+        !self.path.contains("__pycache__") && (self.sha256.is_some() || self.link.is_some())
+    }
+}
+
 /// Whether a text is a SHA-256 in hexadecimal.
 pub fn is_digest(text: &str) -> bool {
     text.len() == 64 && text.bytes().all(|b| matches!(b, b'0'..=b'9' | b'a'..=b'f'))
@@ -215,9 +231,7 @@ impl Manifest {
     /// Returns a digest of the content that can affect results, ignoring timestamps, empty
     /// directories and Python's caches.
     pub fn version(&self) -> String {
-        let relevant = self.entries.iter().filter(|e| {
-            !e.path.contains("__pycache__") && (e.sha256.is_some() || e.link.is_some())
-        });
+        let relevant = self.entries.iter().filter(|e| e.affects_version());
         let relevant: Vec<_> = relevant
             .map(|e| (&e.path, &e.sha256, &e.link, e.executable))
             .collect();
@@ -236,6 +250,16 @@ impl Manifest {
 }
 
 impl Project {
+    /// Whether it has columns, flags or a pattern, which only data format 5 can hold.
+    pub fn needs_format_5(&self) -> bool {
+        !self.columns.is_empty() || !self.flags.is_empty() || self.metric_pattern.is_some()
+    }
+
+    /// Whether the node must prepare anything. The other fields only change a task's command or result.
+    pub(crate) fn needs_staging(&self) -> bool {
+        !self.trees.is_empty() || !is_default(&self.outputs) || self.repeat > 0
+    }
+
     /// Returns a copy with the beam versions of `file`, for later comparisons. Both projects must
     /// be equivalent for beams.
     pub(crate) fn with_beam_versions_of(&self, file: &Self) -> Self {

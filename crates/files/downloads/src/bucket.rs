@@ -12,6 +12,7 @@ mod settings_error;
 #[cfg(test)]
 mod tests;
 mod upload;
+mod version;
 
 use std::collections::BTreeSet;
 use std::io;
@@ -55,6 +56,8 @@ pub struct BucketObject {
     pub size: u64,
     /// The time of the last write.
     pub modified: Option<SystemTime>,
+    /// The entity tag, which changes with the content.
+    pub etag: Option<String>,
 }
 
 fn text(response: Response) -> io::Result<String> {
@@ -193,6 +196,7 @@ impl Bucket {
                         name: name.to_owned(),
                         size: object.size.unwrap_or(0),
                         modified: object.last_modified.and_then(|it| it.try_into().ok()),
+                        etag: object.etag.clone(),
                     })?;
                 }
             }

@@ -26,6 +26,7 @@ pub use crate::metrics::ExpectedMetrics;
 pub use crate::metrics_store::MetricsStore;
 pub use crate::outcome::digests::{files_digest, stdout_digest};
 pub use crate::outcome::{TAIL_MAX, add_model_usage, collect, output_tail};
+pub use crate::outputs::reuse::{check_outputs, link_outputs};
 pub use crate::queue::{MayStart, Queue, TARGET_MIN};
 pub use crate::redact::Redactor;
 pub use crate::retention::keep_only;
@@ -39,6 +40,7 @@ pub use crate::staging::bytecode::layer::{SourceFile, build_copies, list_sources
 pub use crate::staging::data_requester::DataRequester;
 pub use crate::staging::directory_keys::parent_directories;
 pub use crate::staging::gpus::DRIVER_DIR;
+pub use crate::staging::gpus::describe::{ListedGpu, parse_gpu_list};
 pub use crate::staging::gpus::driver_files::find;
 pub use crate::staging::mount_points::copy_with_points;
 pub use crate::staging::ownership::FileOwner;

@@ -13,6 +13,7 @@ use crate::builds;
 use crate::data_tasks::{self, cluster_files};
 use crate::entered_tasks;
 use crate::instances::ExecutorInbox;
+use crate::outputs::reuse;
 use crate::session::WorkerShared;
 use crate::staging::generations;
 
@@ -135,6 +136,7 @@ impl NodeRpc for Service {
         self.shared.data_requester.attach_links(links);
     }
 
+    #[allow(clippy::too_many_lines, reason = "one line for each node call")]
     fn handle(&self, request: NodeRequest) -> NodeFuture<'_, NodeResponse> {
         serve_calls!(request, {
             Exec { sandbox, exec } => self.exec(sandbox, exec),
@@ -150,6 +152,7 @@ impl NodeRpc for Service {
             OfferStream { stream } => std::future::ready(Ok(self.shared.data_requester.links().and_then(|it| it.offer(*stream)))),
             Conditions {} => std::future::ready(Ok(prism_background::node_conditions().list())),
             LoadingInstances {} => std::future::ready(Ok(self.shared.loading.list())),
+            CanChangeTimeLimits {} => std::future::ready(Ok(self.shared.runtime.can_change_time_limits())),
             LogList { owners, seen } => self.list_logs(owners, seen),
             LogSeek { range, filter, tail } => self.read_log(*range, filter, move |log, matcher| log.seek(matcher, tail)),
             LogLines { range, filter, max } => self.read_log(*range, filter, move |log, matcher| log.page(matcher, max)),
@@ -159,6 +162,9 @@ impl NodeRpc for Service {
             ForgetMeters { runs } => self.forget_meters(runs),
             ReadModelMeters {} => self.read_model_meters(),
             ListModelCalls { query } => self.list_model_calls(query),
+            CheckOutputs { tasks } => self.blocking(move |s| Ok(reuse::check_outputs(&s.config, &tasks))),
+            LinkOutputs { job, tasks, has_outputs } => self.blocking(move |s| reuse::link_outputs(&s.config, job, &tasks, has_outputs).map_err(data::io_rejection)),
+            BucketVersion { namespace, key } => self.blocking(move |s| crate::staging::bucket_inputs::version(&s.config, &namespace, &key).map_err(data::io_rejection)),
             TakeTraffic {} => self.take_traffic(),
             AppendMetrics { at, samples } => self.write_metrics(move |it| it.append(at, &samples)),
             RepairMetrics { at, workload, copy } => self.write_metrics(move |it| it.repair(at, workload, &copy)),
@@ -182,6 +188,7 @@ impl NodeRpc for Service {
             ImportImage { namespace, tree, path, name } => self.import_image(namespace, tree, path, name),
             Channel { sandbox, call } => crate::channels::call(self.shared.clone(), sandbox, call),
             SnapshotCall { call } => self.snapshot_call(call),
+            UnusedSandboxCpu { sandbox } => Box::pin(self.unused_cpu(sandbox)),
             IsStopped { sandbox } => self.is_stopped(sandbox),
             Data { call } => self.data(call),
             Instance { id, call } => self.instance_call(id, call),

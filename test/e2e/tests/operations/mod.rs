@@ -2,8 +2,10 @@
 
 mod clients;
 mod clocks;
+mod digits_pipeline;
 mod durability;
 mod failover;
+mod pipeline_cache;
 mod restarts;
 mod room;
 mod secrets;

@@ -18,7 +18,7 @@ def listing(query):
     if keys:
         key, stat = escape(keys[0]), (ROOT / keys[0]).stat()
         time = datetime.fromtimestamp(stat.st_mtime, timezone.utc).isoformat()
-        body = f"<Contents><Key>{key}</Key><Size>{stat.st_size}</Size><LastModified>{time}</LastModified></Contents>"
+        body = f"<Contents><Key>{key}</Key><Size>{stat.st_size}</Size><LastModified>{time}</LastModified><ETag>{stat.st_mtime_ns}</ETag></Contents>"
         body += f"<NextContinuationToken>{key}</NextContinuationToken>"
     return f'<ListBucketResult xmlns="http://s3.amazonaws.com/doc/2006-03-01/">{body}</ListBucketResult>'.encode()
 
@@ -77,6 +77,7 @@ class Handler(BaseHTTPRequestHandler):
         file = Path(unquote(url.path).lstrip("/"))
         if file.is_file():
             self.send_header("Last-Modified", self.date_time_string(int(file.stat().st_mtime)))
+            self.send_header("ETag", f'"{file.stat().st_mtime_ns}"')
         self.send_header("Connection", "close")
         self.end_headers()
         if self.command != "HEAD":

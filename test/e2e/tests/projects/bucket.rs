@@ -23,6 +23,18 @@ fails 'not a valid key' job 'inputs: [../lab/private]' 'command: ls'"#,
 }
 
 #[test]
+fn a_stage_is_cached_until_its_object_changes() {
+    bash(
+        r#"own=$objects/inputs/default; mkdir $own/set; echo 1 | tee $own/a $own/set/b; server
+printf '%s\n' 'pipeline: p' 'stages: [{job: it, inputs: [a, set/], command: cat a set/b}]' > p.yaml
+why() { prismctl pipeline submit p.yaml >&2; prismctl pipeline wait p >&2; prismctl pipeline get p -o json | field stages.0.reason; }
+same "$(why) / $(why)" 'first run / cached'
+echo 2 > $own/a; same "$(why)" 'input /work/a changed'
+echo 2 > $own/set/b; same "$(why)" 'input /work/set changed'"#,
+    );
+}
+
+#[test]
 fn rejected_credentials_are_renewed_from_the_endpoint() {
     bash(
         r#"server --bucket-credentials-url=$url/latest/meta-data/iam/security-credentials/

@@ -180,11 +180,25 @@ node_calls! {
     /// Lists the instances whose start waits for an image, a snapshot or other data. Needs a node
     /// with data format 5.
     LoadingInstances -> Vec<InstanceId>, since STREAMS;
+    /// Returns a sandbox's CPU time in microseconds, or `None` while it has a running command or an
+    /// open connection. Needs a node with data format 5.
+    UnusedSandboxCpu { sandbox: InstanceId } -> Option<u64>, since STREAMS;
     /// Returns the model meters whose final totals are not committed. This and the next call need a
     /// node with data format 5.
     ReadModelMeters -> Vec<MeterSnapshot>, since STREAMS;
     /// Lists the records of the model calls that were made on the node, newest first.
     ListModelCalls { query: Box<CallQuery> } -> CallList, since STREAMS;
+    /// Whether the supervisor can change the time limit of running tasks. Needs a node with data format 5.
+    CanChangeTimeLimits -> bool, since STREAMS;
+    /// Returns a digest of each task's saved outputs, or `None` if the node lacks any of its files.
+    /// This and the next two calls need a node with data format 5.
+    CheckOutputs { tasks: Vec<prism_types::TaskRef> } -> Vec<Option<prism_types::Digest>>, since STREAMS;
+    /// Gives the tasks of `job` with these indexes the logs and outputs of earlier tasks, as their
+    /// first attempt. Returns `false` for a task whose outputs could not be linked.
+    LinkOutputs { job: prism_types::JobId, tasks: Vec<(u32, prism_types::TaskRef)>, has_outputs: bool }
+        -> Vec<bool>, since STREAMS;
+    /// Returns a digest of the current version of a bucket input.
+    BucketVersion { namespace: prism_types::Name, key: String } -> prism_types::Digest, since STREAMS;
 }
 
 impl NodeRequest {

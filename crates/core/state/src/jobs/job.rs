@@ -106,7 +106,7 @@ impl Job {
     }
 
     /// Whether the sweep finishes early, on request or because its budget expired.
-    pub(crate) fn early_finish(&self) -> EarlyFinish {
+    pub fn early_finish(&self) -> EarlyFinish {
         self.sweep()
             .map_or(EarlyFinish::No, |sweep| sweep.record.finish)
     }
@@ -282,7 +282,9 @@ impl Job {
     /// nodes while its concurrency allows more slots.
     pub(crate) fn needs_capacity(&self) -> bool {
         let needs_slots = self.counts.placed() > self.slots_total && self.slots_left() > 0;
-        self.is_schedulable() && (needs_slots || self.ready_len() > 0)
+        self.is_schedulable()
+            && !self.exceeds_concurrency()
+            && (needs_slots || self.ready_len() > 0)
     }
 
     /// Whether the job's tasks may be scheduled: it is active, not paused or being cancelled, has
@@ -312,6 +314,19 @@ impl Job {
             .concurrency
             .unwrap_or(u32::MAX)
             .saturating_sub(self.slots_total)
+    }
+
+    /// Whether tasks that were assigned before `concurrency` was lowered still exceed it. No other
+    /// task starts until enough of them have finished.
+    pub fn exceeds_concurrency(&self) -> bool {
+        self.spec
+            .concurrency
+            .is_some_and(|max| self.slots_total > max)
+    }
+
+    /// The nodes to which tasks of the job are assigned.
+    pub fn nodes(&self) -> impl Iterator<Item = NodeNo> + '_ {
+        self.tasks_by_node.keys().copied()
     }
 
     /// The number of the job's tasks that are assigned to `node`.

@@ -45,7 +45,7 @@ fn create_parents(root: &Path, name: &str) -> io::Result<()> {
 }
 
 impl Bucket {
-    fn open_object(&self, key: &str, range: Option<&str>) -> io::Result<http::Response> {
+    pub(super) fn open_object(&self, key: &str, range: Option<&str>) -> io::Result<http::Response> {
         let full_key = self.full_key(key)?;
         let response = self.request(|signer| {
             let url = self.bucket.get_object(signer, &full_key).sign(SIGNED_FOR);

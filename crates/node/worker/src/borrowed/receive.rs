@@ -12,6 +12,7 @@ use prism_protocol::{AttemptFiles, RelayedUpload};
 use prism_spec::{Manifest, limits};
 use prism_types::Bytes;
 
+use crate::outputs::link_if_absent;
 use crate::staging::owner_dir;
 use crate::{Config, Disk, launch, logs, outputs};
 
@@ -96,11 +97,4 @@ fn publish_outputs(config: &Config, contents: &Scope, attempt: &AttemptFiles) ->
         replace(&outputs::pending_marker(config, job, &name), b"")?;
     }
     link_if_absent(&source, &job_dir.join(name))
-}
-
-fn link_if_absent(from: &Path, to: &Path) -> io::Result<()> {
-    match fs::hard_link(from, to) {
-        Err(e) if e.kind() == ErrorKind::AlreadyExists => Ok(()),
-        linked => linked,
-    }
 }

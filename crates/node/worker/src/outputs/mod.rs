@@ -2,6 +2,7 @@
 //! content links in `files`. Manifests and content are uploaded to the bucket under `JOB`; `unsent`
 //! lists pending uploads.
 
+pub(crate) mod reuse;
 mod walk;
 
 use std::fs::{self, File};
@@ -167,6 +168,13 @@ fn collect(
         replace(&pending_marker(config, task.job, &manifest_name(task)), b"")?;
     }
     replace(&path, &manifest.to_bytes()).map(|()| manifest)
+}
+
+pub(crate) fn link_if_absent(from: &Path, to: &Path) -> io::Result<()> {
+    match fs::hard_link(from, to) {
+        Err(e) if e.kind() == io::ErrorKind::AlreadyExists => Ok(()),
+        linked => linked,
+    }
 }
 
 pub(crate) fn pending_marker(config: &Config, job: JobId, name: &str) -> PathBuf {

@@ -9,7 +9,7 @@ use prism_background::node_conditions;
 use prism_downloads::OutageRetry;
 use prism_protocol::data_tasks::child::BUCKET_OUTAGE_LIMIT;
 use prism_spec::JobSpec;
-use prism_types::{ConditionKey, ConditionKind, JobId, RunNote, RunReport};
+use prism_types::{ConditionKey, ConditionKind, Digest, JobId, Name, RunNote, RunReport};
 
 use super::{StagedInputs, StagingError};
 use crate::{Config, Disk};
@@ -55,6 +55,17 @@ impl Drop for OutageReport {
     }
 }
 
+/// The bucket refuses any key that could leave this prefix.
+fn full_key(namespace: &Name, key: &str) -> String {
+    format!("inputs/{namespace}/{key}")
+}
+
+/// Identifies the current content of an input, for the pipelines' cache. Blocking.
+pub(crate) fn version(config: &Config, namespace: &Name, key: &str) -> io::Result<Digest> {
+    let bucket = config.offers.bucket.as_ref().ok_or(ErrorKind::NotFound)?;
+    bucket.version(&full_key(namespace, key))
+}
+
 pub(super) fn stage(
     config: &Config,
     job: JobId,
@@ -92,8 +103,7 @@ pub(super) fn stage(
                 .and_then(|text| text.parse().ok())
                 .unwrap_or(0)
         } else {
-            // The bucket refuses any key that could leave this prefix.
-            let key = format!("inputs/{}/{}", spec.namespace, input.key);
+            let key = full_key(&spec.namespace, &input.key);
             let limit = Disk::of(&directory).map_or(allowed, |disk| disk.bytes.free.min(allowed));
             let saved = match key.strip_suffix('/') {
                 Some(prefix) => bucket.download_all(prefix, &path, limit),

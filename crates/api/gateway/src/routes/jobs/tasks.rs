@@ -46,6 +46,14 @@ pub(crate) fn item(spec: &JobSpec, index: u32) -> Option<String> {
     lines.get(usize::try_from(index).ok()?).map(str::to_owned)
 }
 
+fn columns(spec: &JobSpec, index: u32) -> Option<serde_json::Map<String, Value>> {
+    let row = spec.row_of(index)?.into_iter();
+    Some(
+        row.map(|(name, value)| (name.to_owned(), Value::String(value)))
+            .collect(),
+    )
+}
+
 /// A task and its node's name, copied out of the state.
 #[derive(Clone, Debug)]
 pub(crate) struct TaskRow {
@@ -104,6 +112,7 @@ pub(crate) fn view(
         index: row.task.index,
         name: name(spec, row.task.index),
         item: item(spec, row.task.index),
+        columns: columns(spec, row.task.index),
         status: row.task.state,
         attempt: row.task.attempt,
         fence: (spec.single_instance && row.task.attempt > 0)
@@ -278,6 +287,11 @@ impl Records {
         completed.filter(|r| r.reason.is_none() && !r.report.detail.is_empty())
     }
 
+    /// Removes and returns the latest record of a task.
+    pub(crate) fn take(&mut self, index: u32) -> Option<ResultRecord> {
+        self.by_index.remove(&index)
+    }
+
     /// Adds a record. While the total exceeds `max_bytes`, drops the records with the highest
     /// indexes, to be loaded later.
     fn add(&mut self, record: ResultRecord, max_bytes: usize) {
@@ -339,7 +353,7 @@ pub(crate) async fn records(
 
 /// Takes the record of a finished task's final attempt.
 pub(crate) fn record_of(row: &TaskRow, records: &mut Records) -> Option<ResultRecord> {
-    let mut record = records.by_index.remove(&row.task.index)?;
+    let mut record = records.take(row.task.index)?;
     if row.task.state == TaskState::Cancelled && record.state == TaskState::Failed {
         // The task was cancelled while it waited for a retry.
         let why = summarize_failure(

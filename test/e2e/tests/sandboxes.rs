@@ -1,12 +1,13 @@
 //! Tests sandbox isolation, commands, files, streams, snapshots and termination.
 //!
-//! `guests::sandboxes` compiles the same modules, except `density`, `forks` and `settings`, for microVMs.
+//! `guests::sandboxes` compiles the same modules, except `density`, `forks`, `idle` and `settings`, for microVMs.
 
 mod api;
 mod commands;
 mod copies;
 mod density;
 mod forks;
+mod idle;
 mod kept;
 mod pauses;
 mod ports;

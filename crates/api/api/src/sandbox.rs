@@ -53,6 +53,9 @@ wire! {
         /// Whether the sandbox pauses when its lifetime expires.
         #[serde(default)]
         pub pause_on_timeout: bool,
+        /// The time without use after which the sandbox pauses, in milliseconds.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub pause_idle_ms: Option<u64>,
         /// Whether a command, file operation or forwarded port resumes the sandbox.
         #[serde(default)]
         pub wake_on_request: bool,
@@ -66,6 +69,9 @@ wire! {
         pub snapshot: Option<String>,
         /// Resource requests and limits.
         pub resources: Resources,
+        /// The memory that the sandbox reserves on its node, in bytes, while it is active.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub reserved_memory_bytes: Option<u64>,
         /// Maximum number of processes and threads.
         pub pids: u32,
         /// ID of the sandbox's node.

@@ -23,6 +23,7 @@ pub use crate::routes::jobs::sweeps::cache::BoundedCache;
 pub use crate::routes::jobs::sweeps::curve::Curve;
 pub use crate::routes::jobs::sweeps::ranking::Ranking;
 pub use crate::routes::nodes::gossip_keys::{lagging_servers, parse, require_all, view};
+pub use crate::routes::sandboxes::idle_clock::IdleClock;
 pub use crate::routes::sandboxes::snapshot_settings::inherit;
 pub use crate::routes::workloads::image::restrict_to_loaded;
 pub use crate::routes::workloads::wait::scan_interval;

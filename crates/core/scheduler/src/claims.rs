@@ -186,8 +186,8 @@ fn claim_option(
     let short =
         Some(Millis(waited.0 / SHORT_TASK_RATIO)).filter(|short| *short >= SHORT_THRESHOLD_MIN);
     let count = |within| {
-        let capacity = reclaimable(pool.state, slot, within, yielded);
-        Some(need.resources.times_in(&capacity, u32::MAX)).filter(|count| *count > 0)
+        let capacity = reclaimable(pool.state, slot, need, within, yielded);
+        Some(need.resources_on(slot.node).times_in(&capacity, u32::MAX)).filter(|count| *count > 0)
     };
     let eventually = count(None)?;
     let soon = short.and_then(|short| count(Some(short)));
@@ -212,8 +212,19 @@ fn reserve(
     {
         let slot = &mut pool.nodes[option.slot];
         slot.claimed = need.claimant;
-        if missing.min(option.count) == 1 {
-            slot.spare = spare(pool.state, slot, need.resources);
+        if let Some((gpus, rules)) = slot.restricted_gpus(need) {
+            // The claim covers one kind of GPU, so that work for the other kinds can continue.
+            let claimed = gpus.accepted_by(rules);
+            let (each, count) = (need.resources_on(slot.node), missing.min(option.count));
+            slot.spare = Resources {
+                gpu: slot.free.gpu,
+                ..slot.free.minus(&each, count)
+            };
+            if let Some(gpus) = &mut slot.mixed_gpus {
+                gpus.claimed = claimed;
+            }
+        } else if missing.min(option.count) == 1 {
+            slot.spare = spare(pool.state, slot, &need.resources_on(slot.node));
         }
         missing = missing.saturating_sub(option.count);
     }
@@ -248,11 +259,12 @@ fn await_task_exits(
 fn reclaimable(
     state: &State,
     slot: &CandidateNode<'_>,
+    need: &PlacementNeeds<'_>,
     within: Option<Millis>,
     yielded: &dyn Fn(&Job, u32) -> u32,
 ) -> Resources {
     let node_no = slot.node.record().no;
-    let mut capacity = slot.free;
+    let mut capacity = slot.usable(need, slot.free);
     for (id, task_slots) in slot.node.slots() {
         let Some(job) = state.job(*id) else {
             continue;
@@ -266,10 +278,14 @@ fn reclaimable(
                         .slow_on(node_no, *task_slots, short, state.time()),
             );
         }
-        capacity = match yielded == *task_slots {
-            true => capacity.plus(&job.granted_on(node_no), 1),
-            false => capacity.plus(&job.spec().reserves(), yielded),
+        let released = match yielded == *task_slots {
+            true => job.granted_on(node_no),
+            false => Resources::default().plus(&job.spec().reserves(), yielded),
         };
+        capacity = capacity.plus(&slot.freed_by(need, job, released), 1);
+    }
+    if let Some((gpus, rules)) = slot.restricted_gpus(need) {
+        capacity.gpu = capacity.gpu.min(gpus.total(rules));
     }
     capacity
 }

@@ -9,6 +9,7 @@ use prism_types::{
 
 use crate::claims::Claimant;
 use crate::holders::{CapacityRequester, ResourceKind, holders};
+use crate::mixed_gpus::MixedGpus;
 use crate::pool::{CandidatePool, PlacementNeeds, port_conflict, unschedulable_reason};
 use crate::{Config, NodeView, Score};
 
@@ -188,8 +189,14 @@ fn job_sentence(
     }
     let retrying = counts.of(TaskState::Retrying);
     if job.ready_len() == 0 {
+        let step = match job.spec().memory_step() {
+            Some(_) if retrying > 0 && counts.placed() > 0 => {
+                "; retries with more memory start when the other tasks have finished"
+            }
+            _ => "",
+        };
         return format!(
-            "no task is queued: {} on nodes, {retrying} waiting to retry",
+            "no task is queued: {} on nodes, {retrying} waiting to retry{step}",
             counts.placed()
         );
     }
@@ -332,14 +339,14 @@ pub(crate) fn verdicts(
                 let view = view.copied().unwrap_or_default();
                 let task_slots = node.slots().values().sum();
                 let waiting = node.tasks().saturating_sub(task_slots);
-                let left = node.free().minus(need.resources, 1);
                 let w = &config.weights;
                 NodeFit::Fits(Score::new(
                     w,
                     &view,
                     waiting,
                     task_slots,
-                    &left,
+                    need.resources,
+                    &node.free(),
                     &record.capacity,
                 ))
             }
@@ -387,9 +394,9 @@ fn rejection_reason(
     if let Some(port) = taken.filter(|_| need.instance.is_some()) {
         return Some(port_conflict(port));
     }
-    let requested = need.resources;
+    let requested = &need.resources_on(node);
     if requested.fits(&node.free()) {
-        return None;
+        return busy_gpus(state, node, need);
     }
     let free = format!("has {} free", lacking(requested, &node.free()));
     let held = ResourceKind::lacking(requested, &node.free())
@@ -398,6 +405,18 @@ fn rejection_reason(
         Some(held) => Some(NodeMismatch::other(format!("{free}: {held}"))),
         None => Some(NodeMismatch::other(free)),
     }
+}
+
+/// Why the free GPUs of a node with mixed GPUs are of the wrong kind.
+fn busy_gpus(state: &State, node: &Node, need: &PlacementNeeds<'_>) -> Option<NodeMismatch> {
+    let rules = need.rules().filter(|rules| rules.selects_gpus())?;
+    let gpus = MixedGpus::of(state, node).filter(|gpus| gpus.restricts(rules))?;
+    let (free, total) = (gpus.free(rules), gpus.total(rules));
+    let asked: Vec<String> = rules.gpu_constraints().map(ToString::to_string).collect();
+    (free < need.resources.gpu).then(|| {
+        let asked = asked.join(" and ");
+        NodeMismatch::other(format!("has {free} of its {total} gpu with {asked} free"))
+    })
 }
 
 /// Formats the available amount of each insufficient resource.

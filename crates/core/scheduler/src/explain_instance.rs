@@ -57,6 +57,9 @@ pub fn explain_instance(
 fn placed_sentence(instance: &InstanceRecord, node: &str) -> String {
     let mut sentence = match instance.next_restart {
         Some(_) => format!("RESTARTING on {node}"),
+        None if instance.is_waking() => {
+            format!("PAUSED on {node}, and waiting for memory to resume")
+        }
         None if instance.is_paused() => format!("PAUSED on {node}"),
         None => format!("{} on {node}", instance.state),
     };

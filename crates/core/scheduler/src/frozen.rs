@@ -22,9 +22,15 @@ impl<'a> Shortfall<'a> {
             *in_namespace = in_namespace.plus(&charged, 1);
         };
         for (id, node) in &plan.instances {
-            if let Some(spec) = state.instance(*id).map(|instance| &*instance.spec) {
-                add(*node, &spec.namespace, spec.reserves(), spec.charged());
-            }
+            let Some((instance, host)) = state.instance(*id).zip(state.node(*node)) else {
+                continue;
+            };
+            let spec = &*instance.spec;
+            let (reserved, charged) = match state.released_by(instance) {
+                Some(released) => (released, Resources::default()),
+                None => (host.record().reservation(spec), spec.charged()),
+            };
+            add(*node, &spec.namespace, reserved, charged);
         }
         for placement in &plan.placements {
             if let Some((job, node)) = state.job(placement.job).zip(state.node(placement.node)) {

@@ -13,6 +13,7 @@ mod explain_instance;
 mod fair;
 mod frozen;
 mod holders;
+mod mixed_gpus;
 mod node_search;
 mod pool;
 mod preemption;
@@ -47,7 +48,9 @@ pub use score::Score;
 
 /// Whether any job or instance is waiting to be scheduled. If not, planning can be skipped.
 pub fn has_work(state: &State) -> bool {
-    state.queue().next().is_some() || state.instances_pending().next().is_some()
+    state.queue().next().is_some()
+        || state.instances_pending().next().is_some()
+        || state.sandboxes_waking().next().is_some()
 }
 
 /// Whether the plan hit a per-round limit. The caller should then plan again immediately, so that

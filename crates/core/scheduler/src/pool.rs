@@ -6,14 +6,18 @@
 
 use std::collections::BTreeMap;
 
-use prism_spec::InstanceSpec;
+use prism_spec::{InstanceSpec, PlacementRules};
 use prism_state::{
     DrainStage, FirstRun, Job, Node, NodeMismatch, NodeRecord, PoolDemand, Preemption, State,
     WorkloadSlot, infeasible_reason, instance_mismatch,
 };
-use prism_types::{FailureCause, JobId, Name, NodeId, NodeNo, PublishedPort, Resources, TimeMs};
+use prism_types::{
+    FailureCause, JobId, MilliGpu, Name, NodeId, NodeNo, PublishedPort, Resources, TimeMs,
+};
 
 use crate::claims::Claimant;
+use crate::mixed_gpus::MixedGpus;
+use crate::score::crowds_gpus;
 use crate::{Config, NodeView, Score, Weights, borrowed};
 
 /// A node's state during a scheduling round.
@@ -38,9 +42,48 @@ pub(crate) struct CandidateNode<'a> {
     pub awaited_by: Option<JobId>,
     /// The free capacity that other work may use while the node is claimed.
     pub spare: Resources,
+    /// Set if the node's GPUs differ in model or memory.
+    pub mixed_gpus: Option<Box<MixedGpus<'a>>>,
 }
 
-impl CandidateNode<'_> {
+impl<'a> CandidateNode<'a> {
+    /// The node's GPUs and the work's rules, if those allow only some of the GPUs.
+    pub fn restricted_gpus<'n>(
+        &self,
+        need: &PlacementNeeds<'n>,
+    ) -> Option<(&MixedGpus<'a>, &'n PlacementRules)> {
+        let (gpus, rules) = (self.mixed_gpus.as_deref()?, need.rules()?);
+        (!need.resources.gpu.is_none() && gpus.restricts(rules)).then_some((gpus, rules))
+    }
+
+    /// Removes from `capacity` the GPUs that are not free or that the work's constraints exclude.
+    pub fn usable(&self, need: &PlacementNeeds<'_>, mut capacity: Resources) -> Resources {
+        if let Some((gpus, rules)) = self.restricted_gpus(need) {
+            capacity.gpu = capacity.gpu.min(gpus.free(rules));
+        }
+        capacity
+    }
+
+    /// The capacity that the work may take here.
+    pub fn room_for(&self, need: &PlacementNeeds<'_>) -> Resources {
+        let mut room = self.usable(need, *self.free_for(need.claimant));
+        if let Some((gpus, rules)) = self.mixed_gpus.as_deref().zip(need.rules())
+            && !self.is_available_to(need.claimant)
+            && gpus.claimed.iter().any(|it| rules.accepts_gpu(it))
+        {
+            room.gpu = MilliGpu::NONE;
+        }
+        room
+    }
+
+    /// The resources that `job` can free for the work by releasing `held`.
+    pub fn freed_by(&self, need: &PlacementNeeds<'_>, job: &Job, mut held: Resources) -> Resources {
+        if let Some((gpus, rules)) = self.restricted_gpus(need) {
+            held.gpu = gpus.held_of(&job.spec().attached.placement, rules, held.gpu);
+        }
+        held
+    }
+
     /// The capacity that `claimant` may take here.
     pub fn free_for(&self, claimant: Option<Claimant>) -> &Resources {
         if self.is_available_to(claimant) {
@@ -76,10 +119,20 @@ impl CandidateNode<'_> {
             && need.storage_pool_mismatch(self.node, &self.disks).is_none()
     }
 
+    /// Takes `count` times these resources from the free capacity.
+    pub fn reserve(&mut self, resources: &Resources, count: u32) {
+        self.free = self.free.minus(resources, count);
+        self.spare = self.spare.minus(resources, count);
+    }
+
     /// Allocates resources and ports for `count` tasks or instances.
-    pub fn allocate(&mut self, need: &PlacementNeeds<'_>, count: u32) {
-        self.free = self.free.minus(need.resources, count);
-        self.spare = self.spare.minus(need.resources, count);
+    pub fn allocate(&mut self, need: &PlacementNeeds<'a>, count: u32) {
+        if let Some(gpus) = &mut self.mixed_gpus
+            && let Some(rules) = need.rules()
+        {
+            gpus.take(rules, MilliGpu(need.resources.gpu.0.saturating_mul(count)));
+        }
+        self.reserve(&need.resources_on(self.node), count);
         if count > 0 {
             self.ports.extend(need.ports);
             if let Some(spec) = need.instance {
@@ -188,6 +241,22 @@ impl<'a> PlacementNeeds<'a> {
         }
     }
 
+    /// The resources that the work reserves on `node`. On some nodes, a sandbox reserves its whole limit.
+    pub(crate) fn resources_on(&self, node: &Node) -> Resources {
+        match self.instance {
+            Some(spec) if spec.attached.reserve_memory.is_some() => node.record().reservation(spec),
+            _ => *self.resources,
+        }
+    }
+
+    /// The constraints of the job or instance.
+    pub(crate) fn rules(&self) -> Option<&'a PlacementRules> {
+        match self.job {
+            Some(job) => Some(&job.spec().attached.placement),
+            None => Some(&self.instance?.attached.placement),
+        }
+    }
+
     /// Why the node's storage pools have no space for the instance's disks.
     pub(crate) fn storage_pool_mismatch(
         &self,
@@ -270,6 +339,8 @@ pub(crate) struct CandidatePool<'a> {
     by_cpu: Vec<(u32, usize)>,
     /// Indices of the temporary nodes that machine pools provisioned.
     borrowed: Vec<usize>,
+    /// Whether any loaded node has GPUs.
+    has_gpus: bool,
     sample: usize,
     weights: Weights,
     /// Advances with every search, so that samples differ.
@@ -334,6 +405,7 @@ impl<'a> CandidatePool<'a> {
             preloaded: Vec::new(),
             by_cpu: Vec::new(),
             borrowed: Vec::new(),
+            has_gpus: false,
             sample: config.sample.max(1),
             weights: config.weights,
             sample_offset: 0,
@@ -407,6 +479,7 @@ impl<'a> CandidatePool<'a> {
         if node.record().pool.is_some() {
             self.borrowed.push(index);
         }
+        self.has_gpus |= !node.record().capacity.gpu.is_none();
         self.nodes.push(CandidateNode {
             node,
             view: *view,
@@ -419,6 +492,7 @@ impl<'a> CandidatePool<'a> {
             disks: PoolDemand::default(),
             awaited_by: None,
             spare: Resources::default(),
+            mixed_gpus: MixedGpus::of(self.state, node),
         });
         Some(index)
     }
@@ -446,9 +520,15 @@ impl<'a> CandidatePool<'a> {
         // only the matches, so a suitable node is always found.
         self.sample_offset = self.sample_offset.wrapping_add(self.sample);
         let start = self.sample_offset % all;
-        let rotated = (start..all).chain(0..start);
+        let rotated = (start..all)
+            .chain(0..start)
+            .map(|i| self.by_cpu[from + i].1);
+        // Nodes with free GPUs enter the sample last, so that they cannot hide the other nodes.
+        let is_last = |index: &usize| self.has_gpus && self.crowds_gpus(*index, need.resources);
+        let last = rotated.clone().take(if self.has_gpus { all } else { 0 });
         let mut found: Vec<(f64, usize)> = rotated
-            .map(|i| self.by_cpu[from + i].1)
+            .filter(|index| !is_last(index))
+            .chain(last.filter(is_last))
             .filter(|index| !self.nodes[*index].is_borrowed() && self.fits_now(*index, need))
             .take(self.sample)
             .map(|index| (self.score(index, need.resources).total(), index))
@@ -476,7 +556,15 @@ impl<'a> CandidatePool<'a> {
     /// Whether the node at this index can run the work now.
     pub fn fits_now(&self, candidate: usize, need: &PlacementNeeds<'_>) -> bool {
         let candidate = &self.nodes[candidate];
-        need.resources.fits(candidate.free_for(need.claimant)) && candidate.suits(need)
+        let resources = need.resources_on(candidate.node);
+        resources.fits(candidate.free_for(need.claimant))
+            && (candidate.mixed_gpus.is_none() || resources.fits(&candidate.room_for(need)))
+            && candidate.suits(need)
+    }
+
+    /// Whether the score penalises the work at this index for running beside free GPUs that it does not use.
+    pub fn crowds_gpus(&self, index: usize, need: &Resources) -> bool {
+        crowds_gpus(need, &self.nodes[index].free) && self.weights.strand > 0.0
     }
 
     /// Whether any node can run one task or instance now.
@@ -500,7 +588,8 @@ impl<'a> CandidatePool<'a> {
             &s.view,
             s.tasks.saturating_sub(s.task_slots),
             s.task_slots,
-            &s.free.minus(need, 1),
+            need,
+            &s.free,
             &s.node.record().capacity,
         )
     }

@@ -21,6 +21,7 @@ pub fn plan_on_sample(
 ) -> Option<Plan> {
     if views.len() <= config.sample.saturating_mul(SMALL_CLUSTER_SAMPLES)
         || state.instances_pending().next().is_some()
+        || state.sandboxes_waking().next().is_some()
         || state.queue().nth(config.jobs_max).is_some()
         || state.queue().any(depends_on_other_nodes)
     {
@@ -46,7 +47,7 @@ pub fn plan_on_sample(
         && !plan
             .placements
             .iter()
-            .any(|p| returns_to_failed_node(state, p));
+            .any(|p| returns_to_failed_node(state, p) || crowds_gpus(state, p, config));
     is_complete.then_some(plan)
 }
 
@@ -59,6 +60,17 @@ fn has_choice(pool: &CandidatePool<'_>, job: &Job, config: &Config) -> bool {
     let need = PlacementNeeds::of_shape(pool.state, job);
     let mut fitting = (0..pool.nodes.len()).filter(|slot| pool.fits_now(*slot, &need));
     fitting.nth(config.sample / 4).is_some()
+}
+
+/// Whether tasks went beside free GPUs that they do not use. A node outside the sample might spare those.
+fn crowds_gpus(state: &State, placement: &Placement, config: &Config) -> bool {
+    let node = state.node(placement.node);
+    let node = node.filter(|node| !node.record().capacity.gpu.is_none());
+    config.weights.strand > 0.0
+        && node.is_some_and(|node| {
+            let job = state.job(placement.job);
+            job.is_some_and(|job| crate::score::crowds_gpus(job.task_resources(), &node.free()))
+        })
 }
 
 fn returns_to_failed_node(state: &State, placement: &Placement) -> bool {

@@ -1,4 +1,4 @@
-//! Schedules pending sandboxes. They go before all other work, because a user is waiting for each.
+//! Schedules waking and pending sandboxes. They go before all other work, because a user is waiting for each.
 
 use prism_spec::{InstanceSpec, KindSpec};
 use prism_state::{InstanceRecord, Plan, State};
@@ -19,6 +19,9 @@ pub(crate) fn plan<'a>(
     plan: &mut Plan,
 ) {
     let state = pool.state;
+    for sandbox in state.sandboxes_waking() {
+        plan_wake(pool, sandbox, plan);
+    }
     let mut unschedulable: Vec<&InstanceRecord> = Vec::new();
     let mut last: Option<(&InstanceSpec, NodeSearch<'a>)> = None;
     for sandbox in state.sandboxes_pending() {
@@ -65,6 +68,34 @@ pub(crate) fn plan<'a>(
     }
 }
 
+/// Gives a paused sandbox the memory that it has released, or claims its node until that is free.
+fn plan_wake<'a>(pool: &mut CandidatePool<'a>, sandbox: &'a InstanceRecord, plan: &mut Plan) {
+    let Some((node, index)) = sandbox.node.and_then(|id| Some((id, pool.load(id)?))) else {
+        return;
+    };
+    let released = pool.state.released_by(sandbox).unwrap_or_default();
+    // The sandbox is on the node already, so only capacity matters.
+    let need = PlacementNeeds {
+        resources: &released,
+        limit: released,
+        instance: None,
+        ..needs_of(pool.state, sandbox)
+    };
+    if pool.fits_now(index, &need) {
+        pool.nodes[index].reserve(&released, 1);
+        plan.instances.push((sandbox.id, node));
+        return;
+    }
+    let claim = InstanceClaim {
+        need,
+        since: sandbox.created,
+        priority: 0,
+        count: 1,
+        one_per_node: true,
+    };
+    claim_for_instances(pool, &claim, index..index + 1, plan);
+}
+
 fn needs_of<'a>(state: &'a State, sandbox: &'a InstanceRecord) -> PlacementNeeds<'a> {
     PlacementNeeds::of_instance(state, &sandbox.spec, Some(Claimant::of(sandbox)))
 }
@@ -77,6 +108,7 @@ fn needs_at_least(spec: &InstanceSpec, other: &InstanceSpec) -> bool {
         && other.kind.name() == spec.kind.name()
         && (!spec.is_guest() || needs_same_monitor(spec, other))
         && other.image() == spec.image()
+        && (spec.pause.idle.is_some() || other.pause.idle.is_none())
         && (spec.needs_staging() || !other.needs_staging())
         && (others.paths.is_empty() || !own.paths.is_empty())
         && (own.restricts_nodes() || !others.restricts_nodes())

@@ -4,7 +4,7 @@ use prism_types::model::{ModelApi, ModelBudget};
 use prism_types::{Bytes, EgressRule, Id, Name, PublishedPort, is_default};
 use serde::{Deserialize, Serialize};
 
-use crate::{BucketInput, ImageRef, PlacementRules, VolumeSpec};
+use crate::{BucketInput, ImageRef, JobInput, PlacementRules, VolumeSpec};
 
 /// The external resources of a job or sandbox. Nodes reject unknown fields rather than silently ignore them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -16,6 +16,9 @@ pub struct Attachments {
     /// Whether a sandbox without rules should be able to receive some while it runs.
     #[serde(skip_serializing_if = "is_default")]
     pub network_updates: bool,
+    /// The memory that a sandbox reserves, if that is less than its limit. Needs data format 5.
+    #[serde(skip_serializing_if = "is_default")]
+    pub reserve_memory: Option<prism_types::Bytes>,
     /// Ports published on the node.
     #[serde(skip_serializing_if = "is_default")]
     pub publish: Vec<PublishedPort>,
@@ -43,6 +46,9 @@ pub struct Attachments {
     /// Objects that a job reads from the bucket.
     #[serde(skip_serializing_if = "is_default")]
     pub inputs: Vec<BucketInput>,
+    /// The outputs of other jobs that a job reads. Needs data format 5.
+    #[serde(skip_serializing_if = "is_default")]
+    pub job_inputs: Vec<JobInput>,
     /// The pools and other clusters that a job may use.
     #[serde(skip_serializing_if = "is_default")]
     pub offload: Box<crate::OffloadRules>,
@@ -55,6 +61,9 @@ pub struct Attachments {
     /// Limits on the calls to them.
     #[serde(skip_serializing_if = "is_default")]
     pub model_budget: ModelBudget,
+    /// Raises a job's memory limit after an out-of-memory kill. Needs data format 5.
+    #[serde(skip_serializing_if = "is_default")]
+    pub retry_memory: Option<crate::MemoryStep>,
 }
 
 impl Attachments {
@@ -63,6 +72,7 @@ impl Attachments {
         let Self {
             network,
             network_updates,
+            reserve_memory: _,
             publish,
             secrets,
             volumes,
@@ -72,10 +82,12 @@ impl Attachments {
             services,
             start,
             inputs,
+            job_inputs,
             offload: _,
             verify: _,
             model_apis,
             model_budget: _,
+            retry_memory: _,
         } = self;
         !(network.is_empty()
             && !network_updates
@@ -86,6 +98,7 @@ impl Attachments {
             && devices.is_empty()
             && is_default(start)
             && inputs.is_empty()
+            && job_inputs.is_empty()
             && model_apis.is_empty()
             && services.is_empty())
     }
@@ -126,9 +139,13 @@ impl Attachments {
             || self.model_apis.iter().any(|api| api.origin().is_tls)
     }
 
-    /// Whether it has model settings or request rules, which only data format 5 can hold.
+    /// Whether it has model settings, request rules or job inputs, which only data format 5 can hold.
     pub fn needs_format_5(&self) -> bool {
-        !self.model_apis.is_empty() || !is_default(&self.model_budget) || self.has_request_rules()
+        self.retry_memory.is_some()
+            || !self.model_apis.is_empty()
+            || !is_default(&self.model_budget)
+            || self.has_request_rules()
+            || !self.job_inputs.is_empty()
     }
 
     /// Returns a copy without the managed volume keys that the server added.

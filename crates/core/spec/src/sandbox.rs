@@ -59,6 +59,9 @@ pub struct PausePolicy {
     /// A pause on timeout stops the processes and keeps only the files. Needs data format 4.
     #[serde(skip_serializing_if = "prism_types::is_default")]
     pub discard_memory: bool,
+    /// Pause after this long without use, and release unused memory. Needs data format 5.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub idle: Option<Millis>,
     /// Resume when a request needs the sandbox's processes or files.
     pub wake: bool,
     /// Delete the sandbox after a pause of this length. `None` keeps it.
@@ -75,9 +78,14 @@ impl SandboxSpec {
 
     /// The resources reserved on the node. Sandboxes are mostly idle, so CPU is limited but not reserved.
     pub fn reserves(&self) -> Resources {
+        let all = self.isolation.reserves(self.resources);
+        let part = self.attached.reserve_memory;
         Resources {
             cpu: prism_types::MilliCpu(0),
-            ..self.isolation.reserves(self.resources)
+            memory: part
+                .filter(|_| !self.isolation.is_guest())
+                .unwrap_or(all.memory),
+            ..all
         }
     }
 }

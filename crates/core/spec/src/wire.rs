@@ -123,7 +123,11 @@ impl Submission {
             }
             Work::Map { command, lines } => {
                 body.extend(non_default(command).map(|words| ("command".to_owned(), json!(words))));
-                body.insert("map".to_owned(), json!({ "lines": lines }));
+                let mut map = json!({ "lines": lines });
+                if !spec.project.columns.is_empty() {
+                    map["columns"] = json!(spec.project.columns);
+                }
+                body.insert("map".to_owned(), map);
             }
             Work::Sweep(work) => self.sweep(work, &mut body),
         }
@@ -148,7 +152,11 @@ impl Submission {
         body.insert("search".to_owned(), search::search(&work.search));
         if let Some(objective) = &work.objective {
             let key = direction(objective.direction);
-            body.insert("objective".to_owned(), json!({key: objective.metric}));
+            let mut fields = json!({key: objective.metric});
+            if let Some(pattern) = &self.spec.project.metric_pattern {
+                fields["pattern"] = json!(pattern);
+            }
+            body.insert("objective".to_owned(), fields);
         }
         let mut early_stop = Map::new();
         if let Some(rule) = &work.early_stop {
@@ -227,6 +235,10 @@ fn common(spec: &JobSpec, body: &mut Map<String, Value>) {
             "max": format!("{}ms", spec.backoff.max.0),
             "jitter": spec.backoff.jitter,
         },
+        "retry_memory": spec.memory_step().map(|step| json!({
+            "factor": f64::from(step.percent) / 100.0,
+            "max": step.max,
+        })),
         "timeout": spec.timeout.map(|t| format!("{}ms", t.0)),
         "concurrency": spec.concurrency,
         "priority": spec.priority,
@@ -241,6 +253,7 @@ fn common(spec: &JobSpec, body: &mut Map<String, Value>) {
         "trees": non_default(&spec.project.trees),
         "outputs": non_default(&spec.project.outputs),
         "repeat": non_default(&spec.project.repeat),
+        "flags": non_default(&spec.project.flags),
     });
     if let Value::Object(fields) = fields {
         body.extend(fields.into_iter().filter(|(_, v)| !v.is_null()));
@@ -302,6 +315,8 @@ pub(crate) fn attachments(
         .map(|v| json!(v))
         .chain(written.volumes.iter().map(|v| json!(v)))
         .collect();
+    let inputs = written.inputs.iter().map(|input| json!(input));
+    let inputs = inputs.chain(written.job_inputs.iter().map(crate::JobInput::to_wire));
     let fields = [
         ("volumes", json!(volumes)),
         ("network", json!(written.network)),
@@ -309,7 +324,7 @@ pub(crate) fn attachments(
         ("secrets", json!(written.secrets)),
         ("devices", json!(written.devices)),
         ("services", json!(written.services)),
-        ("inputs", json!(written.inputs)),
+        ("inputs", inputs.collect::<Value>()),
         ("model_apis", model_apis.collect::<Value>()),
     ];
     let fields = fields.into_iter().filter(|(_, list)| list.get(0).is_some());
@@ -379,6 +394,19 @@ pub fn sandbox_to_wire(spec: &SandboxSpec) -> Value {
     }
     if spec.pause.discard_memory {
         body["pause"]["discard_memory"] = json!(true);
+    }
+    if let Some(idle) = spec.pause.idle {
+        body["pause"]["idle"] = json!(format!("{}ms", idle.0));
+    }
+    match (spec.attached.reserve_memory, spec.resources.memory) {
+        // Older servers refuse `reserve`, and a limit that a flag adds must be reserved.
+        (Some(crate::limits::SANDBOX_RESERVE_DEFAULT), crate::limits::MEMORY_DEFAULT) => {
+            if let Some(resources) = body["resources"].as_object_mut() {
+                resources.remove("memory");
+            }
+        }
+        (Some(memory), _) => body["reserve"] = json!({"memory": memory}),
+        (None, _) => {}
     }
     body
 }

@@ -13,3 +13,5 @@ pub const SHARED_DIRECTORIES: &str = "shared-directories";
 pub const FRACTIONAL_CPUS: &str = "fractional-cpus";
 /// Keeping the files that an instance writes outside volumes on disk, so that they outlast a stop.
 pub const FILES_ON_DISK: &str = "files-on-disk";
+/// Killing only work that is above its memory reservation when the node runs out of memory.
+pub const MEMORY_GUARD: &str = "memory-guard";

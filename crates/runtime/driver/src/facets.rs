@@ -172,6 +172,11 @@ pub trait PauseFacet: Send + Sync {
 
     /// Returns once the run continues with the right time. Idempotent; `NotFound` as for `pause`.
     fn resume(&self, id: InstanceId) -> DriverResult<()>;
+
+    /// Whether the run is known to have a TCP connection to another host, which a pause may break.
+    fn has_connections(&self, _id: InstanceId) -> DriverResult<bool> {
+        Ok(false)
+    }
 }
 
 /// Stops a run's writes for a moment, so that its data can be captured at one instant.

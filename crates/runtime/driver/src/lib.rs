@@ -30,7 +30,7 @@ pub use facets::{
     AgentFacet, ConsoleFacet, DiskSnapshotFacet, ExecCommand, ExecFacet, FilesFacet, FreezeFacet,
     PauseFacet, SnapshotFacet, UsageFacet,
 };
-pub use listeners::{host_ports, parse_listeners, process_listeners};
+pub use listeners::{has_remote_connection, host_ports, parse_listeners, process_listeners};
 pub use prism_lifecycle::{InventoryEntry, ObservedRun};
 pub use prism_runtime::{
     Entry, EntryKind, OpenedChannel, RuntimeError as DriverError, SnapshotSize, Usage, Volume,

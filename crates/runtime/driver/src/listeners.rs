@@ -8,6 +8,7 @@ use std::path::Path;
 
 use crate::{DriverError, DriverResult};
 
+const ESTABLISHED_STATE: &str = "01";
 const LISTEN_STATE: &str = "0A";
 /// The state of a UDP socket that is bound but not connected.
 const UNCONNECTED_STATE: &str = "07";
@@ -30,6 +31,26 @@ pub fn process_listeners(process: &Path) -> DriverResult<Vec<SocketAddr>> {
         found.extend(read_table(process, "net/tcp6").unwrap_or_default());
     }
     Ok(found)
+}
+
+/// Whether the network namespace of the process has a TCP connection outside loopback. Blocking.
+pub fn has_remote_connection(process: &Path) -> bool {
+    let tables = [
+        ("net/sockstat", "TCP: inuse 0", "net/tcp"),
+        ("net/sockstat6", "TCP6: inuse 0", "net/tcp6"),
+    ];
+    let used = tables
+        .into_iter()
+        .filter(|(counters, zero, _)| !is_unused(process, counters, zero));
+    used.filter_map(|(.., table)| File::open(process.join(table)).ok())
+        .flat_map(|table| {
+            BufReader::new(table)
+                .lines()
+                .take(LISTENERS_MAX)
+                .map_while(Result::ok)
+        })
+        .filter_map(|row| parse_row(&row, ESTABLISHED_STATE))
+        .any(|local| !local.ip().is_loopback())
 }
 
 /// Whether the namespace's socket counters have a line that starts with `zero`.

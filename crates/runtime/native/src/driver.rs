@@ -62,6 +62,12 @@ impl Driver for NativeDriver {
             if self.host.config.in_memory {
                 found.status.missing_features = [driver_feature::FILES_ON_DISK.to_owned()].into();
             }
+            if !self.host.runtime.guards_memory() {
+                found
+                    .status
+                    .missing_features
+                    .insert(driver_feature::MEMORY_GUARD.to_owned());
+            }
             Ok(found)
         })
     }

@@ -80,6 +80,13 @@ impl PauseFacet for NativeHost {
     fn resume(&self, id: InstanceId) -> DriverResult<()> {
         self.runtime.hold(&RunId::sandbox(id), false)
     }
+
+    fn has_connections(&self, id: InstanceId) -> DriverResult<bool> {
+        let root = self.runtime.root_to_inspect(&RunId::sandbox(id))?;
+        Ok(prism_driver::has_remote_connection(
+            root.parent().unwrap_or(&root),
+        ))
+    }
 }
 
 impl ExecFacet for NativeHost {

@@ -76,5 +76,8 @@ pub(crate) fn enforced_limits(spec: &InstanceSpec, pids: u32, log_bytes: u64) ->
     if spec.options.unlimited.memory {
         limits.memory = Bytes(0);
     }
+    let reserved = spec.reserves().memory;
+    limits.memory_reserved =
+        (reserved < spec.resources.memory || spec.options.unlimited.memory).then_some(reserved);
     limits
 }

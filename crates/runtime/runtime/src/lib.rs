@@ -133,6 +133,10 @@ pub struct Limits {
     pub cpu: MilliCpu,
     /// Memory limit, without swap.
     pub memory: Bytes,
+    /// The reserved memory, if the run may use more. Above it, the run's processes may be killed
+    /// when the node runs out of memory.
+    #[serde(default, with = "prism_types::named::only")]
+    pub memory_reserved: Option<Bytes>,
     /// Maximum number of processes and threads.
     pub pids: u32,
     /// Open files per process.
@@ -154,6 +158,7 @@ impl Limits {
         Self {
             cpu: resources.cpu,
             memory: resources.memory.max(Self::MIN_MEMORY),
+            memory_reserved: None,
             pids,
             // Databases ask for this many. The daemon's own limit caps it.
             nofile: 65_536,
@@ -450,7 +455,7 @@ pub struct Capability {
 pub struct Usage {
     /// CPU time so far in microseconds.
     pub cpu_us: u64,
-    /// Current memory use in bytes.
+    /// Current memory use in bytes. For a held run, only the part that the kernel cannot reclaim.
     pub memory: u64,
     /// Current number of processes.
     pub pids: u32,
@@ -531,6 +536,22 @@ pub trait Runtime: Send + Sync + 'static {
     /// # Errors
     /// Fails only if the runtime is unreachable.
     fn renew(&self, ids: &[RunId], until: BootMs) -> Result<(), RuntimeError>;
+
+    /// Replaces the time limit of tasks, counted from the start of each. Ignores runs that are
+    /// stopping or have finished.
+    ///
+    /// # Errors
+    /// `Unsupported` without [`Self::can_change_time_limits`], or the runtime is unreachable.
+    fn set_time_limit(&self, _ids: &[RunId], _limit: Option<Millis>) -> Result<(), RuntimeError> {
+        Err(RuntimeError::Unsupported(
+            "this runtime cannot change time limits".to_owned(),
+        ))
+    }
+
+    /// Whether [`Self::set_time_limit`] works. An older supervisor keeps the limit of the launch.
+    fn can_change_time_limits(&self) -> bool {
+        false
+    }
 
     /// Blocks until all processes of a run are frozen. New execs wait, and kills still
     /// work. The run thaws by itself if this process dies. Each success needs its own thaw.
@@ -634,6 +655,11 @@ pub trait Runtime: Send + Sync + 'static {
     /// relay of its own version, which would ignore the meter.
     fn supports_metering(&self) -> bool {
         true
+    }
+
+    /// Whether [`Limits::memory_reserved`] is enforced.
+    fn guards_memory(&self) -> bool {
+        false
     }
 
     /// Returns the parent cgroup (v2) of all runs, if any.

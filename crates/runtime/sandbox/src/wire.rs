@@ -43,6 +43,11 @@ pub enum Request {
         number: u64,
         question: SupervisorQuery,
     },
+    /// Replace the time limit of these tasks. Needs `format_5` in [`Reply::Hello`].
+    SetTimeLimit {
+        ids: Vec<RunId>,
+        limit: Option<Millis>,
+    },
 }
 
 /// A request that expects a response.
@@ -114,6 +119,9 @@ pub enum Reply {
         /// Whether it can fill a build's cache mount from layers, and mount a volume for one file.
         #[serde(default, with = "prism_types::named::only")]
         format_5: bool,
+        /// Whether it enforces memory reservations, which needs cgroups.
+        #[serde(default, with = "prism_types::named::only")]
+        guards_memory: bool,
     },
     /// The response to the [`Request::Ask`] with the same `number`.
     Answer {

@@ -129,6 +129,22 @@ mod limits {
     fn e2b_and_mcp_clients_reach_their_limits() {
         bash(&pytest("sdk", "sdk/test_limits.py"));
     }
+
+    /// `BURST_SANDBOXES` sets the number of sandboxes, and `BURST_HOLD_SECONDS` how long they are held.
+    #[test]
+    #[needs(e2b, sandbox_python)]
+    fn a_burst_of_default_sandboxes_all_run_pytest() {
+        let settings = ["BURST_SANDBOXES", "BURST_HOLD_SECONDS"].into_iter();
+        let settings = settings.filter_map(|name| {
+            let value: u32 = std::env::var(name).ok()?.parse().ok()?;
+            Some(format!("{name}={value}"))
+        });
+        let settings = Vec::from_iter(settings).join(" ");
+        bash(&format!(
+            "{settings} {}",
+            pytest("sdk", "sdk/test_burst.py")
+        ));
+    }
 }
 
 mod deployments {

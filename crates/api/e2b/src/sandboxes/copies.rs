@@ -101,7 +101,7 @@ async fn source_template(source: &ActiveSandbox) -> Result<Template> {
     let (cpus, memory) = view::size(&source.view);
     Ok(Template {
         cpu_count: u32::try_from(cpus).ok(),
-        memory_mb: Some(memory),
+        memory_mb: (!settings.has_default_memory).then_some(memory),
         env: detailed.env.unwrap_or_default(),
         user: settings.user,
         workdir: settings.workdir,

@@ -4,7 +4,7 @@ use axum::body::Body;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 use prism_api::{SandboxView, routes};
-use prism_types::{InstanceState, Labels};
+use prism_types::{InstanceState, Labels, Reason};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -18,8 +18,12 @@ use crate::templates::{self, Template};
 
 pub(crate) const DEFAULT_CPUS: u32 = 1;
 pub(crate) const DEFAULT_MEMORY_MIB: u64 = 512;
+/// The metadata key that sets `pause.idle`, for which the SDKs have no option.
+const IDLE_KEY: &str = "prism_pause_idle";
 /// With the native API's own 10 seconds, this stays below the SDKs' request timeout.
 const START_WAIT: &str = "40s";
+/// A shorter wait does not justify another request.
+const QUEUE_TIME_IGNORED_MS: u64 = 5_000;
 
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -66,7 +70,14 @@ impl NewSandbox {
         if self.auto_pause_memory == Some(false) {
             spec["pause"]["discard_memory"] = true.into();
         }
+        if let Some(idle) = self.metadata.as_ref().and_then(|it| it.get(IDLE_KEY)) {
+            spec["pause"]["idle"] = idle.as_str().into();
+            if spec["pause"]["wake"] == false {
+                spec["pause"]["wake"] = Value::Null;
+            }
+        }
         let settings = Settings {
+            has_default_memory: template.memory_mb.is_none(),
             template: template.id,
             build: template.build,
             alias: template.alias,
@@ -97,8 +108,21 @@ pub(super) async fn create(account: Account, headers: HeaderMap, body: Body) -> 
         ));
     }
     let template = templates::resolve(&account, &new.template_id).await?;
+    let states_memory = new.memory_mb.or(template.memory_mb).is_some();
     let spec = new.into_spec(&account, template.clone())?;
-    let sandbox = launch_updatable(&account, &spec, header(&headers, "idempotency-key")).await?;
+    let mut newer = spec.clone();
+    // Clients can add network rules to any running sandbox, even one that started without any.
+    newer["network_updates"] = true.into();
+    if !states_memory && !account.config.microvm {
+        newer["reserve"] = json!({"memory": prism_spec::limits::SANDBOX_RESERVE_DEFAULT});
+    }
+    let key = header(&headers, "idempotency-key");
+    let sandbox = match launch(&account, &newer, key).await {
+        // An older leader refuses both fields.
+        Err(error) if is_unknown_field(&error) => launch(&account, &spec, key).await?,
+        result => result?,
+    };
+    refund_queue_time(&account, &sandbox, &spec).await;
     // A repeated request can return a sandbox that has been paused since.
     if sandbox.paused_at.is_none()
         && let Err(error) = templates::start(&account.api, &template, sandbox.id).await
@@ -130,18 +154,18 @@ pub(crate) fn native_spec(account: &Account, template: &Template) -> Value {
     })
 }
 
-/// Clients can add network rules to any running sandbox, even one that started without any.
-async fn launch_updatable(
-    account: &Account,
-    spec: &Value,
-    key: Option<&str>,
-) -> Result<SandboxView> {
-    let mut updatable = spec.clone();
-    updatable["network_updates"] = true.into();
-    match launch(account, &updatable, key).await {
-        // An older leader refuses the field.
-        Err(error) if is_unknown_field(&error) => launch(account, spec, key).await,
-        result => result,
+/// E2B counts the lifetime from the start, and the native API from the request.
+async fn refund_queue_time(account: &Account, sandbox: &SandboxView, spec: &Value) {
+    let waited = sandbox
+        .started
+        .map(|started| started.since(sandbox.created));
+    if let Some(lifetime) = spec["timeout"].as_str()
+        && waited.is_some_and(|waited| waited.0 > QUEUE_TIME_IGNORED_MS)
+    {
+        let request = super::set_lifetime(lifetime).query("at_least", true);
+        if let Err(error) = request.at(sandbox.id.to_string()).call(&account.api).await {
+            tracing::debug!(sandbox = %sandbox.id, %error, "cannot extend a sandbox that was queued");
+        }
     }
 }
 
@@ -184,7 +208,8 @@ pub(crate) async fn await_running(
     if sandbox.started.is_none() {
         discard(account, &sandbox).await;
     }
-    if let Some(cause) = end_cause(&sandbox) {
+    let expired_in_queue = sandbox.started.is_none() && sandbox.reason == Some(Reason::Expired);
+    if let Some(cause) = end_cause(&sandbox).filter(|_| !expired_in_queue) {
         return Err(Error::internal(format!(
             "the sandbox did not start: {cause}"
         )));

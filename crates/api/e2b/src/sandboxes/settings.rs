@@ -23,6 +23,8 @@ pub(crate) struct Settings {
     pub(crate) public_ports: bool,
     /// The `Host` header for requests to ports.
     pub(crate) mask_request_host: Option<String>,
+    /// Whether neither the request nor the template stated the memory.
+    pub(crate) has_default_memory: bool,
 }
 
 impl Settings {

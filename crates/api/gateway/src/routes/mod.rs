@@ -44,7 +44,7 @@ pub(crate) fn services() -> Vec<Arc<dyn LeaderService>> {
         Arc::new(StatelessRoutes(logs::handlers::HANDLERS)),
         Arc::new(StatelessRoutes(models::handlers::HANDLERS)),
         Arc::new(StatelessRoutes(nodes::handlers::HANDLERS)),
-        Arc::new(StatelessRoutes(sandboxes::handlers::HANDLERS)),
+        Arc::new(sandboxes::idle::SandboxRoutes),
         Arc::new(StatelessRoutes(secrets::handlers::HANDLERS)),
         Arc::new(StatelessRoutes(volumes::handlers::HANDLERS)),
         Arc::new(workloads::handlers::WorkloadRoutes::default()),

@@ -4,6 +4,7 @@ mod accept;
 mod client;
 mod direct_events;
 mod gossip_keys;
+mod idle_clock;
 mod images;
 mod job_progress;
 mod orphans;

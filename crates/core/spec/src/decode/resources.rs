@@ -33,7 +33,7 @@ pub(super) const FIELDS: &[Field] = fields! {
     "resources.cpu" in [Sandbox] { type: "number or string", default: "`1`", schema: string_or_number() }
     /// Memory reservation and limit, at least `1Mi`. A task that exceeds it fails with `out_of_memory`.
     "resources.memory" in [Job, Sweep] { type: "size", default: "`256Mi`", schema: string_or_number() }
-    /// Memory limit for all processes together, at least `1Mi`, without swap. Reserved while the sandbox runs.
+    /// Memory limit for all processes together, at least `1Mi`, without swap. A value that you set is also reserved, unless you set `reserve`.
     "resources.memory" in [Sandbox] { type: "size", default: "`256Mi`", schema: string_or_number() }
     /// Disk space for written files. A task that exceeds it fails with `disk_exceeded`. With `0`, a task's files count as memory; with `outputs` or
     /// without cgroups, they go to disk, up to `10Gi`.

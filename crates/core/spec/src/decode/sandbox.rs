@@ -1,12 +1,12 @@
 //! Decodes a sandbox spec.
 
-use prism_types::{Labels, Millis};
+use prism_types::{Bytes, Labels, Millis};
 
 use super::{common, resources};
 use crate::cursor::Cursor;
 use crate::error::{SpecError, quoted};
 use crate::fields::{Field, FieldScope, fields, nested, top_level};
-use crate::limits::ANNOTATION_BYTES_MAX;
+use crate::limits::{ANNOTATION_BYTES_MAX, SANDBOX_RESERVE_DEFAULT};
 use crate::sandbox::{PausePolicy, SandboxSpec};
 use crate::{ImageRef, MonitorChoice};
 
@@ -36,6 +36,9 @@ pub(super) const LIFETIME_FIELDS: &[Field] = fields! {
     "pause.on_timeout" in [Sandbox] { type: "boolean", default: "`false`", schema: boolean() }
     /// Makes `pause.on_timeout` stop the processes and keep only the files. The sandbox then needs `start`, even with `pause.wake`.
     "pause.discard_memory" in [Sandbox] { type: "boolean", default: "`false`", schema: boolean() }
+    /// Pauses the sandbox after this long without use, at least `1s`, and releases the memory that it does not hold. Implies `pause.wake`, and cannot
+    /// be combined with `publish`. `0` never pauses it.
+    "pause.idle" in [Sandbox] { type: "duration", default: "`0`", schema: text() }
     /// Resumes a paused sandbox for a command, a file operation or a forwarded port.
     "pause.wake" in [Sandbox] { type: "boolean", default: "`false`", schema: boolean() }
     /// Deletes the sandbox after a pause of this length. `0` keeps it.
@@ -94,12 +97,31 @@ pub(super) fn sandbox(
     };
     spec.attached.0.network_updates =
         top.optional("network_updates", |c| c.boolean())? == Some(true);
+    spec.attached.0.reserve_memory = reserve_memory(top, &spec)?;
+    if spec.pause.idle.is_some() && !spec.attached.publish.is_empty() {
+        let why = "a published port cannot wake a sandbox; remove `pause.idle`, or use prismctl sandbox forward";
+        top.reject_fields(&["publish"], why)?;
+    }
     if isolation.is_guest() {
         resources::check_guest(top, &spec.resources, &spec.attached)?;
     }
     super::models::check(top, &spec.attached, isolation, &spec.env)?;
     check_monitor(top, &spec)?;
     Ok(spec)
+}
+
+/// Returns `None` if the whole limit is reserved.
+fn reserve_memory(top: &Cursor<'_>, spec: &SandboxSpec) -> Result<Option<Bytes>, SpecError> {
+    let (is_guest, limit) = (spec.isolation.is_guest(), spec.resources.memory);
+    let states_memory = top
+        .get("resources")
+        .is_some_and(|table| table.get("memory").is_some());
+    let reserved = match top.get("reserve") {
+        Some(table) => super::workload::reserved_memory(&table, is_guest, limit)?,
+        None if is_guest || states_memory => limit,
+        None => SANDBOX_RESERVE_DEFAULT,
+    };
+    Ok((reserved < limit).then_some(reserved))
 }
 
 fn check_monitor(top: &Cursor<'_>, spec: &SandboxSpec) -> Result<(), SpecError> {
@@ -140,16 +162,32 @@ fn annotations(top: &Cursor<'_>) -> Result<Labels, SpecError> {
 
 fn pause_policy(c: &Cursor<'_>) -> Result<PausePolicy, SpecError> {
     c.check_fields("a table of pause settings", nested("pause"))?;
+    let idle = c.optional("idle", idle_time)?.filter(|time| time.0 > 0);
+    let wake = c.optional("wake", |c| c.boolean())?;
+    if idle.is_some() && wake == Some(false) {
+        c.reject_fields(
+            &["wake"],
+            "a sandbox with `pause.idle` always wakes; remove this field",
+        )?;
+    }
     Ok(PausePolicy {
+        idle,
         on_timeout: c.optional("on_timeout", |c| c.boolean())?.unwrap_or(false),
         discard_memory: c
             .optional("discard_memory", |c| c.boolean())?
             .unwrap_or(false),
-        wake: c.optional("wake", |c| c.boolean())?.unwrap_or(false),
+        wake: wake.unwrap_or(idle.is_some()),
         retention: c
             .optional("retention", |c| c.duration())?
             .filter(|time| time.0 > 0),
     })
+}
+
+fn idle_time(c: &Cursor<'_>) -> Result<Millis, SpecError> {
+    match c.duration()? {
+        Millis(1..1_000) => Err(c.error("the idle time is too short: expected at least 1s")),
+        time => Ok(time),
+    }
 }
 
 fn snapshot(c: &Cursor<'_>) -> Result<String, SpecError> {

@@ -36,8 +36,10 @@ pub(super) const RESTART_FIELDS: &[Field] = fields! {
 pub(super) const RESERVE_FIELDS: &[Field] = fields! {
     /// Reserves less than the limit, so that more idle instances fit on a node. Ignored under a memory quota, and refused for a VM or microVM.
     "reserve" in [Workload] { type: "object", default: "none", schema: object() }
+    /// Reserves less than the limit, so that more sandboxes fit on a node. Refused for a microVM.
+    "reserve" in [Sandbox] { type: "object", default: "`64Mi` of memory, unless `resources.memory` is set", schema: object() }
     /// Memory to reserve, from `1Mi` to `resources.memory`.
-    "reserve.memory" in [Workload] { type: "size", default: "required", schema: string_or_number() }
+    "reserve.memory" in [Workload, Sandbox] { type: "size", default: "required", schema: string_or_number() }
 };
 
 const RESTART_MODES: &str = "always|unless-stopped|on-failure|never|no";
@@ -104,7 +106,8 @@ pub(super) fn instance(
         requests.cpu = MilliCpu(0);
     }
     if let Some(table) = top.get("reserve") {
-        requests.memory = reserved_memory(&table, &kind, resources.memory)?;
+        let is_guest = kind.is_guest() || matches!(kind, KindSpec::Vm(_));
+        requests.memory = reserved_memory(&table, is_guest, resources.memory)?;
     }
     // Images such as Elasticsearch read settings from variables like `discovery.type`.
     let env = env(top, &kind)?;
@@ -135,11 +138,15 @@ pub(super) fn instance(
     })
 }
 
-fn reserved_memory(table: &Cursor<'_>, kind: &KindSpec, limit: Bytes) -> Result<Bytes, SpecError> {
+pub(super) fn reserved_memory(
+    table: &Cursor<'_>,
+    is_guest: bool,
+    limit: Bytes,
+) -> Result<Bytes, SpecError> {
     table.check_fields("a table with memory", nested("reserve"))?;
     let c = table.require("memory")?;
     let memory: Bytes = c.parse("a size such as 32Mi")?;
-    if kind.is_guest() || matches!(kind, KindSpec::Vm(_)) {
+    if is_guest {
         return Err(c.error("a VM or microVM reserves all of its memory; remove `reserve`"));
     }
     if memory < Bytes::mib(1) || memory > limit {

@@ -8,8 +8,9 @@ use prism_spec::{
     Attachments, Constraint, ImageRef, InstanceSpec, IsolationSpec, JobSpec, KindSpec, MicroVmSpec,
     VmSpec,
 };
-use prism_types::{FailureCause, Right, VolumeAccess, driver_feature};
+use prism_types::{FailureCause, MilliGpu, Right, VolumeAccess, driver_feature};
 
+use super::gpu_fit::lacks_gpus;
 use super::guest_fit::{guest_mismatch, lacks_host_image, lacks_shared_volumes};
 use super::model_fit::lacks_model_support;
 use crate::NodeRecord;
@@ -62,6 +63,12 @@ pub fn infeasible_reason(node: &NodeRecord, spec: &JobSpec) -> Option<NodeMismat
     if let Some(mismatch) = pool_node_mismatch(node, &spec.namespace, &spec.attached) {
         return Some(mismatch);
     }
+    if spec.project.needs_format_5()
+        && crate::DataFormat::from_reported(node.facts.data_format) < crate::DataFormat::Turns
+    {
+        let message = "needs an upgrade for `map.columns`, `flags` and `objective.pattern`";
+        return Some(NodeMismatch::other(message));
+    }
     if !spec.volumes.is_empty() && !node.rights().contains(Right::HostPaths) {
         return Some(NodeMismatch::new(FailureCause::NodePolicy, NO_HOST_DIRS));
     }
@@ -75,6 +82,7 @@ pub fn infeasible_reason(node: &NodeRecord, spec: &JobSpec) -> Option<NodeMismat
         return Some(NodeMismatch::other(message));
     }
     lacks_isolation_or_image(node, &spec.image, spec.isolation)
+        .or_else(|| lacks_gpus(node, &spec.attached.placement, spec.resources.gpu))
         .or_else(|| lacks_attached(node, &spec.attached))
         .or_else(|| {
             let kind = spec.isolation.guest_kind()?;
@@ -128,6 +136,11 @@ pub fn instance_mismatch(node: &NodeRecord, spec: &InstanceSpec) -> Option<NodeM
             "needs an upgrade to mount a volume for one file",
         ));
     }
+    if spec.pause.idle.is_some() && node.facts.isolation && !node.can_pause_idle(spec) {
+        return Some(NodeMismatch::other(
+            "cannot pause an idle sandbox of this kind; upgrade the node, or remove `pause.idle`",
+        ));
+    }
     if spec.needs_isolation() && !node.facts.isolation {
         return Some(NodeMismatch::new(
             FailureCause::SandboxUnavailable,
@@ -146,6 +159,7 @@ pub fn instance_mismatch(node: &NodeRecord, spec: &InstanceSpec) -> Option<NodeM
         .or_else(|| lacks_host_programs(node, uses_host_image(spec)))
         .or_else(|| lacks_image(node, spec.image()))
         .or_else(|| built_image_mismatch(node, spec.resolved.image.as_ref()?))
+        .or_else(|| lacks_gpus(node, &spec.attached.placement, spec.resources.gpu))
         .or_else(|| lacks_attached(node, &spec.attached))
 }
 
@@ -258,7 +272,14 @@ pub fn unmet_constraint<'a>(
     attached: &'a Attachments,
 ) -> Option<&'a Constraint> {
     let mut constraints = attached.placement.constraints.iter();
-    constraints.find(|constraint| !constraint.matches(node_value(node, &constraint.key).as_deref()))
+    constraints.find(|constraint| match constraint.is_for_gpus() {
+        true => !node
+            .offers
+            .gpu_devices
+            .iter()
+            .any(|it| constraint.accepts_gpu(it)),
+        false => !constraint.matches(node_value(node, &constraint.key).as_deref()),
+    })
 }
 
 const NO_SANDBOXES: &str = "cannot create sandboxes (run `prismctl doctor` on the node to see why; in a container, use docker run --security-opt seccomp=unconfined --security-opt apparmor=unconfined; with --allow-plain the node can run jobs that set `isolation: none`)";
@@ -269,6 +290,9 @@ const NO_HOST_DIRS: &str = "does not allow mounting host directories (`volumes`)
 
 /// The first constraint, newer setting, volume or device that rules out `node`.
 pub fn lacks_attached(node: &NodeRecord, attached: &Attachments) -> Option<NodeMismatch> {
+    if let Some(mismatch) = lacks_gpus(node, &attached.placement, MilliGpu::NONE) {
+        return Some(mismatch);
+    }
     if let Some(constraint) = unmet_constraint(node, attached) {
         return Some(NodeMismatch::other(format!(
             "does not meet the constraint {constraint}"

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use prism_spec::SandboxSpec;
 use prism_types::{DriftReport, InstanceId, InstanceStatus, Millis, NodeId, Rejection, TimeMs};
 
-use super::decide::{fork, instance_report, sandbox};
+use super::decide::{fork, instance_report, reservation, sandbox};
 use crate::access::audit::{AuditSubject, with_namespace};
 use crate::area::AreaCommand;
 use crate::decide::draft::ChangeBuilder;
@@ -82,6 +82,18 @@ pub enum InstanceCommand {
         /// Replaces the pause retention. Zero keeps a paused sandbox.
         pause_retention: Option<Millis>,
     },
+    /// Reduces the memory reservation of a paused sandbox that has `pause.idle`.
+    ReleaseSandboxMemory {
+        /// The sandbox.
+        id: InstanceId,
+        /// The memory that its frozen processes and in-memory files hold.
+        held: prism_types::Bytes,
+    },
+    /// Reserves the memory that a sandbox has released, or queues the sandbox for it.
+    RestoreSandboxMemory {
+        /// The sandbox.
+        id: InstanceId,
+    },
     /// Records a worker's status of an instance, unless its generation is outdated.
     Report {
         /// The reporting node.
@@ -125,6 +137,8 @@ impl AreaCommand for InstanceCommand {
                 renew,
             } => sandbox::extend(d, *id, *lifetime, *renew),
             Self::SetSandboxTimeout { id, until } => sandbox::set_timeout(d, *id, *until),
+            Self::ReleaseSandboxMemory { id, held } => reservation::release(d, *id, *held),
+            Self::RestoreSandboxMemory { id } => reservation::request(d, *id),
             Self::Report { node, id, status } => Ok(instance_report::report(d, *node, *id, status)),
             Self::RecordDrift { node, report } => instance_report::drift(d, *node, report),
         }
@@ -141,6 +155,8 @@ impl AreaCommand for InstanceCommand {
             | Self::StartSandbox { id }
             | Self::UpdateSandbox { id, .. }
             | Self::ExtendSandbox { id, .. }
+            | Self::ReleaseSandboxMemory { id, .. }
+            | Self::RestoreSandboxMemory { id }
             | Self::SetSandboxTimeout { id, .. } => with_namespace(state, Subject::Sandbox(*id)),
             Self::Report { .. } | Self::RecordDrift { .. } => (Subject::Cluster, None),
         }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use prism_types::{InstanceId, Name, NodeId, TimeMs};
+use prism_types::{InstanceId, InstanceState, Name, NodeId, TimeMs};
 
 use crate::state::remove_from;
 use crate::workloads::record::RevisionKey;
@@ -28,6 +28,10 @@ pub(crate) struct InstanceIndex {
     pub timers: BTreeSet<(TimeMs, InstanceId)>,
     /// The timers of workload instances that are deleted and finished.
     pub retired: BTreeSet<(TimeMs, InstanceId)>,
+    /// Running and paused sandboxes with `pause.idle`.
+    pub pausing_when_idle: BTreeSet<InstanceId>,
+    /// Sandboxes for which [`InstanceRecord::is_waking`] holds.
+    pub waking: BTreeSet<InstanceId>,
     pub kept: BTreeSet<(NodeId, InstanceId)>,
     pub deleted: BTreeSet<(NodeId, InstanceId)>,
 }
@@ -37,6 +41,10 @@ impl InstanceIndex {
         let id = record.id;
         let timer = record.due().map(|at| (at, id));
         self.timers.extend(timer);
+        if record.spec.pause.idle.is_some() && record.state == InstanceState::Running {
+            self.pausing_when_idle.insert(id);
+            self.waking.extend(record.is_waking().then_some(id));
+        }
         match record.parent.revision_key() {
             Some(revision) => {
                 self.by_revision.entry(revision).or_default().insert(id);
@@ -87,6 +95,8 @@ impl InstanceIndex {
             remove_from(&mut self.placed_runs, &queue, &id);
         }
         remove_from(&mut self.pending, &revision, &id);
+        self.pausing_when_idle.remove(&id);
+        self.waking.remove(&id);
         if let Some((revision, node)) = record.replica_location()
             && let Some(counts) = self.replicas.get_mut(&revision)
         {

@@ -123,6 +123,9 @@ pub struct SandboxPause {
     /// Whether a request has set `lifetime_left` since the pause began.
     #[serde(default, skip_serializing_if = "is_default")]
     pub renewed: bool,
+    /// Whether the sandbox waits to reserve the memory that it released. Since data format 5.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub waking: bool,
 }
 
 /// The databases of an app's replica that a request allows to be deleted with it.
@@ -335,6 +338,11 @@ impl InstanceRecord {
     /// Whether this is a running sandbox that is paused.
     pub fn is_paused(&self) -> bool {
         self.pause.is_some() && self.state == InstanceState::Running
+    }
+
+    /// Whether this is a paused sandbox that waits for capacity in order to resume.
+    pub fn is_waking(&self) -> bool {
+        self.is_paused() && self.pause.is_some_and(|pause| pause.waking)
     }
 
     /// When the retention of a paused sandbox ends.

@@ -40,6 +40,11 @@ fn worker_spec(state: &State, record: &InstanceRecord) -> Arc<InstanceSpec> {
     if spec.pause.discard_memory {
         Arc::make_mut(&mut spec).pause.discard_memory = false;
     }
+    // The leader applies these, and `requests` has the reservation for this node.
+    if spec.pause.idle.is_some() || spec.attached.reserve_memory.is_some() {
+        let spec = Arc::make_mut(&mut spec);
+        (spec.pause.idle, spec.attached.reserve_memory) = (None, None);
+    }
     if spec.attached.network_updates
         && let Some(node) = record.node.and_then(|id| state.node(id))
         && !node.record().supports_network_updates()

@@ -58,6 +58,21 @@ impl Service {
         })
     }
 
+    pub(super) async fn unused_cpu(&self, id: InstanceId) -> Result<Option<u64>, NodeError> {
+        let spec = running_or_paused(&self.shared, id)?.spec;
+        if self.shared.table.has_running_exec(id) || self.shared.channels.has_any(id) {
+            return Ok(None);
+        }
+        let is_connected = self.blocking(move |s| {
+            let facet = s.drivers.pausing(&spec).map_err(rejection)?;
+            facet.has_connections(id).map_err(rejection)
+        });
+        if is_connected.await? {
+            return Ok(None);
+        }
+        Ok(read_usage(&self.shared, id).await.map(|it| it.cpu_us))
+    }
+
     async fn measure(&self, id: InstanceId) -> Result<InstanceAnswer, NodeError> {
         let spec = running_or_paused(&self.shared, id)?.spec;
         let disk = self.blocking(move |s| {

@@ -25,6 +25,8 @@ pub struct ExecTarget {
     pub uses_host_files: bool,
     /// See [`prism_runtime::Launch::forbids_setuid`].
     pub forbids_setuid: bool,
+    /// Whether the sandbox may use memory that it has not reserved.
+    pub is_overcommitted: bool,
 }
 
 /// Starts a program in an existing sandbox as a child of the supervisor, then exits.
@@ -50,6 +52,10 @@ pub fn enter_sandbox(
 ) -> SetupResult<()> {
     creds::umask(0);
     join_cgroup(ctx.has_cgroups, join_files)?;
+    if target.is_overcommitted {
+        // This protects reserved work if memory runs out faster than the supervisor can react.
+        crate::oom_score::become_first_victim();
+    }
     let rlimits = match &target.workload {
         Some(settings) => ulimits::prepare(settings, target.limits, ctx.has_cgroups)?,
         None => target.limits,

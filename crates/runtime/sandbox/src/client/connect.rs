@@ -74,6 +74,7 @@ pub(super) struct EstablishedSocket {
     pub(super) runs_lost: bool,
     pub(super) supports_builds: bool,
     pub(super) supports_format_5: bool,
+    pub(super) guards_memory: bool,
 }
 
 pub(super) fn connect(
@@ -149,6 +150,7 @@ fn handshake(mut socket: UnixStream) -> io::Result<Result<EstablishedSocket, Gre
         lost: runs_lost,
         builds: supports_builds,
         format_5: supports_format_5,
+        guards_memory,
     } = version.read_reply(&mut socket)?
     else {
         return Err(io::Error::other("the supervisor did not send a handshake"));
@@ -161,5 +163,6 @@ fn handshake(mut socket: UnixStream) -> io::Result<Result<EstablishedSocket, Gre
         runs_lost,
         supports_builds,
         supports_format_5,
+        guards_memory,
     }))
 }

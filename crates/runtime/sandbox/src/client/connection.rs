@@ -35,6 +35,7 @@ pub(super) struct ClientShared {
     pub(super) closed: AtomicBool,
     pub(super) supports_builds: AtomicBool,
     pub(super) supports_format_5: AtomicBool,
+    pub(super) guards_memory: AtomicBool,
     /// Set when the reader thread has exited.
     reader_exited: Mutex<bool>,
     /// This process's initial CPU affinity.
@@ -62,6 +63,7 @@ impl ClientShared {
             closed: AtomicBool::new(false),
             supports_builds: AtomicBool::new(false),
             supports_format_5: AtomicBool::new(false),
+            guards_memory: AtomicBool::new(false),
             reader_exited: Mutex::new(false),
             cpus: processors::current_affinity(),
             affinity_restricted: AtomicBool::new(false),
@@ -138,6 +140,8 @@ impl ClientShared {
             .store(connected.supports_builds, Ordering::Release);
         self.supports_format_5
             .store(connected.supports_format_5, Ordering::Release);
+        self.guards_memory
+            .store(connected.guards_memory, Ordering::Release);
         *self.writer() = Some((writer, connected.version));
         Ok((reader, connected.version))
     }

@@ -101,6 +101,19 @@ impl Runtime for ProcessRuntime {
         })
     }
 
+    fn set_time_limit(&self, ids: &[RunId], limit: Option<Millis>) -> Result<(), RuntimeError> {
+        if !self.can_change_time_limits() {
+            let why = "this node's supervisor is too old to change time limits";
+            return Err(RuntimeError::Unsupported(why.to_owned()));
+        }
+        let ids = ids.to_vec();
+        self.shared.send(&Request::SetTimeLimit { ids, limit })
+    }
+
+    fn can_change_time_limits(&self) -> bool {
+        self.shared.supports_format_5.load(Ordering::Acquire)
+    }
+
     fn freeze(&self, id: &RunId) -> Result<(), RuntimeError> {
         self.add_freeze(id)
     }
@@ -116,6 +129,10 @@ impl Runtime for ProcessRuntime {
 
     fn supports_metering(&self) -> bool {
         self.shared.supports_format_5.load(Ordering::Acquire)
+    }
+
+    fn guards_memory(&self) -> bool {
+        self.shared.guards_memory.load(Ordering::Acquire)
     }
 
     fn supports_pausing(&self) -> bool {

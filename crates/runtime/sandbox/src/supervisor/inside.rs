@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use prism_runtime::{Exec, Limits};
 use prism_sys::process::{self, Fork};
-use prism_types::{Bytes, MilliCpu, RunId, RunReport, StopCause};
+use prism_types::{Bytes, MilliCpu, RunId, RunNote, RunReport, StopCause};
 
 use super::error::LaunchError;
 use super::launch::{check_program, new_run};
@@ -94,6 +94,7 @@ impl Supervisor {
             workload: sandbox.process_settings.clone(),
             uses_host_files: sandbox.uses_host_files,
             forbids_setuid: sandbox.forbids_setuid,
+            is_overcommitted: sandbox.is_overcommitted_sandbox(),
         };
         let driver = self.cgroup_driver.as_deref();
         let open = sandbox.slot.as_ref().and_then(|slot| slot.group.as_ref());
@@ -114,8 +115,13 @@ impl Supervisor {
             .during("start a process")
             .inspect_err(|_| self.free_indexes.push(index))?;
         self.store_cgroup(parent, opened_group);
+        let mut unreported_kill = None;
         if let Some(sandbox) = self.run(parent) {
             sandbox.execs.push(index);
+            unreported_kill = sandbox.unreported_kill.take();
+        }
+        if target.is_overcommitted {
+            self.memory_guard.start();
         }
         let limits = Limits {
             timeout: exec.timeout,
@@ -123,6 +129,7 @@ impl Supervisor {
         };
         let (id, kind) = (exec.id.clone(), RunKind::Exec(parent));
         let mut run = new_run(id, kind, ends, &exec.logs, &limits);
+        run.problem = unreported_kill.map(|why| (RunNote::ProcessKilled.into(), why));
         run.oom_kills_before = kills;
         run.ooms_before = ooms.unwrap_or(0);
         run.pids_rejected_before = pids_rejected;
@@ -202,6 +209,7 @@ fn no_limits(log_bytes: u64) -> Limits {
     Limits {
         cpu: MilliCpu(0),
         memory: Bytes(0),
+        memory_reserved: None,
         pids: 0,
         nofile: 0,
         io_bytes_per_s: 0,

@@ -524,6 +524,7 @@ pub(super) fn new_run(
         freeze: None,
         hold: None,
         hit_pid_limit: false,
+        unreported_kill: None,
         oom_kills_before: 0,
         ooms_before: 0,
         pids_rejected_before: 0,

@@ -40,6 +40,7 @@ pub fn add_limit_notes(
             MessageMarker::GraceExceeded.as_str(),
         );
     }
+    let is_killed_by_guard = report.notes.has(RunNote::SharedMemoryLimit);
     SharedLimits::add_notes(run.limit_hits, report);
     let is_shared_oom = outcome.out_of_memory && outcome.within_limit;
     if report.cause == StopCause::OutOfMemory && is_shared_oom {
@@ -50,7 +51,10 @@ pub fn add_limit_notes(
             ran_out = MessageMarker::SharedMemoryLimit
         );
         report.add_note(RunNote::SharedMemoryLimit, &detail);
-    } else if report.cause == StopCause::OutOfMemory && !run.limit_hits.killed {
+    } else if report.cause == StopCause::OutOfMemory
+        && !run.limit_hits.killed
+        && !is_killed_by_guard
+    {
         let peak = format_size(report.memory_peak);
         let low_usage = report.memory_peak.max(files.bytes) < memory / 4 * 3;
         let shared_hint = match low_usage && matches!(run.kind, RunKind::Exec(_)) {

@@ -26,6 +26,7 @@ pub(crate) mod leftover_processes;
 mod limits;
 mod lock_holder;
 mod mapped_files;
+mod memory_guard;
 mod missing_program;
 mod oom_kills;
 mod orphan_reaper;
@@ -58,6 +59,7 @@ mod state;
 mod streams;
 mod survivors;
 mod thrashing;
+mod time_limits;
 mod token;
 mod usage;
 mod waiting;
@@ -234,6 +236,7 @@ impl Supervisor {
             self.sample_due_cpus(Instant::now());
             self.publish_freed_cpus();
             self.poll_oom_kills(Instant::now());
+            self.guard_memory(Instant::now());
             self.stop_next_services();
             self.flush_events();
             if self.should_exit() {
@@ -289,7 +292,10 @@ impl Supervisor {
         if let Some(due) = self.pinning.due() {
             wake_by(due);
         }
-        if let Some(due) = self.oom_check_due {
+        for due in [self.oom_check_due, self.memory_guard.due]
+            .into_iter()
+            .flatten()
+        {
             wake_by(due);
         }
         if let Some(flush_at) = self.event_flush_due() {

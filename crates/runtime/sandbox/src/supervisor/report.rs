@@ -94,7 +94,9 @@ impl Supervisor {
         // may have belonged to another command in the sandbox.
         let is_top_level = !matches!(run.kind, RunKind::Exec(_));
         let killed = outcome.out_of_memory && (is_top_level || self.may_be_victim(run, report));
-        let out_of_memory = killed || run.limit_hits.was_out_of_memory(report.exit);
+        let out_of_memory = killed
+            || report.notes.has(RunNote::SharedMemoryLimit)
+            || run.limit_hits.was_out_of_memory(report.exit);
         let any_kill_is_fatal = is_top_level && (run.is_build_step || !run.has_docker_defaults());
         if report.cause == StopCause::None && out_of_memory && (failed || any_kill_is_fatal) {
             report.cause = StopCause::OutOfMemory;

@@ -96,6 +96,7 @@ impl Supervisor {
             lost: self.runs_lost,
             builds: true,
             format_5: true,
+            guards_memory: self.cgroup_driver.is_some(),
         };
         let active = self.runs.iter().flatten();
         let started = active
@@ -140,6 +141,7 @@ impl Supervisor {
             }
             Request::Forget(ids) => self.forget(ids),
             Request::Renew { ids, until } => self.renew(&ids, until),
+            Request::SetTimeLimit { ids, limit } => self.set_time_limit(&ids, limit),
             Request::Shutdown => self.shut_down(),
             Request::Ask {
                 number,

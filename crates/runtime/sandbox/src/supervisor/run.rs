@@ -150,6 +150,8 @@ pub struct Run {
     pub pids_rejected_before: u64,
     /// Which of the limits shared by all runs were hit.
     pub limit_hits: super::shared_limits::LimitHits,
+    /// For a sandbox: why a background process was killed. The next command reports it.
+    pub unreported_kill: Option<String>,
     /// Tracks thrashing near the memory limit.
     pub thrashing: super::thrashing::ThrashingState,
 }
@@ -160,6 +162,11 @@ impl Run {
         self.process_settings
             .as_ref()
             .is_some_and(|it| it.docker_defaults)
+    }
+
+    /// Whether the run is a sandbox that may use more memory than it has reserved.
+    pub fn is_overcommitted_sandbox(&self) -> bool {
+        self.kind == RunKind::Sandbox && self.limits.memory_reserved.is_some()
     }
 
     /// See [`prism_runtime::Launch::is_instance`]. A workload's kind is `Task` or `Unsandboxed`.

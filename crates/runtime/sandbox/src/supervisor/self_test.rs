@@ -451,6 +451,7 @@ fn launch(test_dir: &Path, on_disk: bool) -> Result<Launch, TrialFailure> {
         limits: Limits {
             cpu: MilliCpu(0),
             memory,
+            memory_reserved: None,
             pids: 32,
             nofile: 256,
             io_bytes_per_s: 0,

@@ -129,6 +129,7 @@ pub struct Supervisor {
     pub(super) pinning: CpuPinning,
     /// When to next check tasks for OOM kills. `None` while there are no tasks.
     pub(super) oom_check_due: Option<Instant>,
+    pub(super) memory_guard: super::memory_guard::MemoryGuard,
     pub(super) shared_limits: SharedLimits,
     pub(super) throttle: OutputThrottle,
     pub(super) background_output: BackgroundOutput,
@@ -327,6 +328,7 @@ impl Supervisor {
             disks: DiskAccounting::new()?,
             pinning: CpuPinning::new(),
             oom_check_due: None,
+            memory_guard: super::memory_guard::MemoryGuard::default(),
             throttle: OutputThrottle::default(),
             background_output: BackgroundOutput::default(),
             backlog: OutputBacklog::default(),

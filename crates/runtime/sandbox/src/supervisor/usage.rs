@@ -15,13 +15,16 @@ impl Supervisor {
             .slot
             .as_ref()
             .and_then(|slot| Some(slot.group.as_ref()?.name.clone()));
+        let is_held = run.hold.is_some();
         let has_init = self.has_init(index);
         let (pids, memory) = match self.cgroup_driver.as_deref().zip(group) {
             Some((driver, name)) => {
                 let all = driver.processes(&name).into_iter().map(i32::unsigned_abs);
                 // Prism's init process does not count as part of the run.
                 let pids = Vec::from_iter(all.filter(|it| !has_init || *it != pid));
-                (pids, Some(driver.usage(&name).memory))
+                let held = is_held.then(|| driver.paging(&name)).flatten();
+                let memory = held.map_or_else(|| driver.usage(&name).memory, |it| it.unreclaimable);
+                (pids, Some(memory))
             }
             None => (self.process_tree(index, pid), None),
         };

@@ -142,6 +142,12 @@ impl LaunchQueue {
         self.refill(job);
     }
 
+    /// The launches that are not prepared yet.
+    pub fn launches_mut(&mut self) -> impl Iterator<Item = &mut Launch> {
+        let waiting = self.slots.values_mut().flat_map(|slots| &mut slots.waiting);
+        self.ready.iter_mut().chain(waiting)
+    }
+
     /// Takes the held tasks that have been given a slot.
     pub fn take_released(&mut self) -> Vec<RunId> {
         std::mem::take(&mut self.released)
@@ -358,6 +364,7 @@ mod tests {
             limits: Limits {
                 cpu: MilliCpu(0),
                 memory: Bytes(0),
+                memory_reserved: None,
                 pids: 1,
                 nofile: 1,
                 io_bytes_per_s: 0,

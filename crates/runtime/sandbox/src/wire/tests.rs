@@ -52,6 +52,7 @@ fn launch() -> Launch {
         limits: Limits {
             cpu: MilliCpu(1),
             memory: Bytes(2),
+            memory_reserved: None,
             pids: 3,
             nofile: 4,
             io_bytes_per_s: 5,

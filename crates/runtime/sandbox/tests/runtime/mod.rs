@@ -9,6 +9,7 @@ mod file_rights;
 mod freezing;
 mod lives;
 mod neighbours;
+mod reservations;
 mod reuse;
 mod runs;
 mod scarce;
@@ -30,9 +31,10 @@ pub fn maybe_run_helper() {
     }
 }
 
-const BY_SUBJECT: [&[Case]; 12] = [
+const BY_SUBJECT: [&[Case]; 13] = [
     file_rights::CASES,
     freezing::CASES,
+    reservations::CASES,
     reuse::CASES,
     bounds::CASES,
     build_steps::CASES,

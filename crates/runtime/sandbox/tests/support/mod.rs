@@ -156,6 +156,7 @@ impl Node {
             limits: Limits {
                 cpu: MilliCpu(0),
                 memory: Bytes(256 << 20),
+                memory_reserved: None,
                 pids: 256,
                 nofile: 1024,
                 io_bytes_per_s: 0,

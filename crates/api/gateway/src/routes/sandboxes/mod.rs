@@ -5,6 +5,8 @@ pub(crate) mod execs;
 pub(crate) mod files;
 pub(crate) mod forks;
 pub(crate) mod handlers;
+pub(crate) mod idle;
+pub(crate) mod idle_clock;
 pub(crate) mod pause;
 pub(crate) mod running_work;
 pub(crate) mod sandbox_start;
@@ -46,8 +48,14 @@ fn attached_view(attached: &prism_spec::Attachments) -> serde_json::Value {
 /// A sandbox's view.
 pub fn view(state: &State, record: &InstanceRecord) -> SandboxView {
     let spec = &record.spec;
+    let attached = prism_spec::Attachments {
+        reserve_memory: None,
+        ..spec.attached.clone()
+    };
     SandboxView {
-        attached: (!prism_types::is_default(&spec.attached)).then(|| attached_view(&spec.attached)),
+        attached: (!prism_types::is_default(&attached)).then(|| attached_view(&attached)),
+        reserved_memory_bytes: (!record.state.is_final()).then_some(spec.reserves().memory.0),
+        pause_idle_ms: spec.pause.idle.map(|time| time.0),
         id: record.id,
         name: spec.name.as_ref().map(ToString::to_string),
         namespace: spec.namespace.to_string(),

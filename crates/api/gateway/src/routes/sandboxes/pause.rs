@@ -10,7 +10,7 @@ use prism_state::{Command, DataFormat, InstanceCommand, State};
 use prism_types::{InstanceId, InstanceState, Millis, Reason};
 
 use super::sandbox_start::wait_while;
-use super::{by_id, id_of, locate_by_id};
+use super::{by_id, id_of, idle, locate_by_id};
 use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
@@ -26,9 +26,14 @@ pub(crate) async fn set_paused(app: Arc<App>, request: ApiRequest) -> ApiResult<
         return Err(ApiError::new(Reason::WrongState, message).retryable());
     }
     let _turn = take_turn(&app, id).await;
+    idle::record_request(&app, id, !paused);
+    if !paused {
+        restore_memory(&app, id).await?;
+    }
     let call = node.call(rpc::SetPaused(id, paused));
     app.on_node(&request, subject, call).await?;
     await_report(&app, id, paused).await?;
+    idle::record_request(&app, id, false);
     by_id(&app, id).await
 }
 
@@ -40,8 +45,10 @@ pub(super) async fn wake(
 ) -> ApiResult<()> {
     let id = located.id;
     let may_wake = move |s: &State| {
-        let paused = s.sandbox(id).filter(|b| b.is_paused() || b.pausing)?;
-        Some(paused.spec.pause.wake)
+        let sandbox = s.sandbox(id)?;
+        // An idle sandbox may be pausing now, which only its turn rules out.
+        let policy = sandbox.spec.pause;
+        (sandbox.is_paused() || sandbox.pausing || policy.idle.is_some()).then_some(policy.wake)
     };
     match app.control.read(may_wake).await {
         None => Ok(()),
@@ -58,12 +65,42 @@ pub(super) async fn wake(
         }
         Some(true) => {
             let _turn = take_turn(app, id).await;
-            if app.control.read(may_wake).await.is_some() {
+            let is_paused = |s: &State| s.sandbox(id).is_some_and(|b| b.is_paused() || b.pausing);
+            if app.control.read(is_paused).await {
+                idle::record_request(app, id, true);
+                restore_memory(app, id).await?;
                 located.node.call(rpc::SetPaused(id, false)).await?;
             }
-            await_report(app, id, false).await
+            await_report(app, id, false).await?;
+            idle::record_request(app, id, false);
+            Ok(())
         }
     }
+}
+
+/// Waits until the sandbox has reserved the memory that it released in its pause.
+async fn restore_memory(app: &App, id: InstanceId) -> ApiResult<()> {
+    let released = move |s: &State| s.released_by(s.sandbox(id)?);
+    if app.control.read(released).await.is_none() {
+        return Ok(());
+    }
+    let command = Command::Instance(InstanceCommand::RestoreSandboxMemory { id });
+    app.control.propose(command, None).await?;
+    wait_while(app, id, |s| released(s).is_some()).await;
+    let Some(missing) = app.control.read(released).await else {
+        return Ok(());
+    };
+    let message = format!(
+        "sandbox {id} is paused, and resumes as soon as its node has {} of memory free; try again",
+        missing.memory
+    );
+    Err(ApiError::new(Reason::WrongState, message)
+        .retryable()
+        .detail("status", "PAUSED"))
+}
+
+pub(super) fn lock_key(id: InstanceId) -> String {
+    format!("pause {id}")
 }
 
 /// Lengthens the lifetime. If it has just expired, this takes effect after the automatic pause.
@@ -94,10 +131,10 @@ async fn await_ordered_pause(app: &App, id: InstanceId) {
 /// Waits for other requests, and for a pause that the leader has ordered.
 async fn take_turn(app: &App, id: InstanceId) -> tokio::sync::OwnedMutexGuard<()> {
     await_ordered_pause(app, id).await;
-    app.locks.turn(format!("pause {id}")).await
+    app.locks.turn(lock_key(id)).await
 }
 
-async fn await_report(app: &App, id: InstanceId, paused: bool) -> ApiResult<()> {
+pub(super) async fn await_report(app: &App, id: InstanceId, paused: bool) -> ApiResult<()> {
     let is_pending = move |s: &State| {
         s.sandbox(id)
             .is_some_and(|b| b.state == InstanceState::Running && b.is_paused() != paused)

@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use prism_api::{SandboxCreate, SandboxView, routes};
+use prism_api::{CandidateView, SandboxCreate, SandboxView, routes};
 use prism_spec::{Document, sandbox_to_wire};
-use prism_types::{Bytes, InstanceState, MilliCpu, Name};
+use prism_types::{Bytes, FailureCause, InstanceState, MilliCpu, Name};
 use serde_json::{Value, json};
 
 use crate::exit::{CliResult, Exit, Failure};
@@ -18,7 +18,7 @@ use crate::verb::token::duration_text;
 
 /// Extra time allowed for a start on top of the request timeout, such as for unpacking a snapshot.
 pub const START_TIMEOUT: Duration = Duration::from_secs(120);
-/// How long a sandbox may stay pending once no allowance holds it.
+/// How long a sandbox may stay pending once nothing holds it.
 const PLACEMENT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Create a sandbox and wait for it to start.
@@ -60,9 +60,12 @@ pub struct CreateArgs {
     /// CPU limit, such as 2 or 500m
     #[arg(long)]
     cpu: Option<MilliCpu>,
-    /// Memory limit, such as 256Mi
+    /// Memory limit and reservation, such as 1Gi [default: a limit of 256Mi, with 64Mi reserved]
     #[arg(long)]
     memory: Option<Bytes>,
+    /// Reserve only this much of the memory limit, such as 128Mi
+    #[arg(long, value_name = "SIZE")]
+    reserve_memory: Option<Bytes>,
     /// Disk space, such as 1Gi [default: at most 10Gi]
     #[arg(long)]
     disk: Option<Bytes>,
@@ -135,8 +138,8 @@ pub async fn run(args: CreateArgs, server: &Server, out: &CliOutput) -> CliResul
     crate::verb::image::with_progress(server, body["image"].as_str(), start).await
 }
 
-/// Prints why an allowance holds a sandbox, and waits for as long as it does. Returns the current sandbox.
-async fn await_allowance(
+/// Prints why an allowance or the pressure on a node holds a sandbox, and waits for as long as it does. Returns the current sandbox.
+async fn await_hold(
     mut response: Value,
     server: &Server,
     out: &CliOutput,
@@ -150,7 +153,11 @@ async fn await_allowance(
             Err(_) if last_held.is_none() => break,
             result => result?,
         };
-        if let Some(why) = explained.details["allowance"].as_str()
+        let is_under_pressure = |it: &CandidateView| it.cause == Some(FailureCause::NodePressure);
+        let pressure = explained.candidates.iter().any(is_under_pressure);
+        let hold = explained.details["allowance"].as_str();
+        let hold = hold.or(pressure.then_some(explained.summary.as_str()));
+        if let Some(why) = hold
             && last_held.replace(Instant::now()).is_none()
         {
             out.note(&format!(
@@ -159,9 +166,7 @@ async fn await_allowance(
         }
         tokio::time::sleep(Duration::from_secs(1)).await;
         (view, response) = server.fetch(routes::SandboxGet.at(&id)).await?;
-        if last_held.is_none_or(|at| at.elapsed() > PLACEMENT_TIMEOUT)
-            && explained.details["allowance"].is_null()
-        {
+        if last_held.is_none_or(|at| at.elapsed() > PLACEMENT_TIMEOUT) && hold.is_none() {
             break;
         }
     }
@@ -176,7 +181,7 @@ pub(super) async fn await_start(
     out: &CliOutput,
 ) -> CliResult {
     if wait {
-        response = await_allowance(response, server, out).await?;
+        response = await_hold(response, server, out).await?;
     }
     let mut view: SandboxView = typed(&response)?;
     let since = Instant::now();
@@ -228,6 +233,9 @@ fn set_machine_fields(args: &CreateArgs, body: &mut Value) {
         if let Some(value) = value {
             body["resources"][name] = value;
         }
+    }
+    if let Some(memory) = args.reserve_memory {
+        body["reserve"] = json!({"memory": memory});
     }
     if let Some(isolation) = &args.isolation {
         body["isolation"] = json!(isolation);

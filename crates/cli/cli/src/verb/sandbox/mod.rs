@@ -432,6 +432,12 @@ fn fields(s: &SandboxView, now: TimeMs) -> Table {
     }
     t.row(["cpu", &s.resources.cpu.to_string()]);
     t.row(["memory", &human::size(s.resources.memory.0)]);
+    if let Some(part) = s
+        .reserved_memory_bytes
+        .filter(|it| *it < s.resources.memory.0)
+    {
+        t.row(["reserved", &human::size(part)]);
+    }
     if s.resources.disk.0 > 0 {
         t.row(["disk", &human::size(s.resources.disk.0)]);
     }

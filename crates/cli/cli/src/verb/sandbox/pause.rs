@@ -47,6 +47,9 @@ pub(super) struct PolicyArgs {
     /// Pause the sandbox when its lifetime expires, instead of stopping it
     #[arg(long)]
     pause_on_timeout: bool,
+    /// Pause the sandbox after this long without use, such as 5m, and resume it on any use
+    #[arg(long, value_name = "DURATION", value_parser = super::lifetime)]
+    pause_idle: Option<String>,
     /// Resume the paused sandbox for a command, a copy or a forwarded port
     #[arg(long)]
     wake: bool,
@@ -59,7 +62,11 @@ impl PolicyArgs {
     pub(super) fn apply(&self, body: &mut Value) {
         for (field, value) in [
             ("on_timeout", self.pause_on_timeout.then_some(json!(true))),
-            ("wake", self.wake.then_some(json!(true))),
+            ("idle", self.pause_idle.as_ref().map(|time| json!(time))),
+            (
+                "wake",
+                (self.wake || self.pause_idle.is_some()).then_some(json!(true)),
+            ),
             (
                 "retention",
                 self.pause_retention.as_ref().map(|time| json!(time)),
@@ -77,6 +84,10 @@ pub(super) fn add_rows(table: &mut Table, sandbox: &SandboxView) {
         (
             "on timeout",
             sandbox.pause_on_timeout.then(|| "pause".to_owned()),
+        ),
+        (
+            "pauses when idle for",
+            sandbox.pause_idle_ms.map(Millis).map(human::duration),
         ),
         (
             "wakes",

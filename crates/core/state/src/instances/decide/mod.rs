@@ -6,4 +6,5 @@ pub(crate) mod instance;
 pub(crate) mod instance_report;
 pub(crate) mod pause;
 mod request_rules;
+pub(crate) mod reservation;
 pub(crate) mod sandbox;

@@ -93,6 +93,7 @@ pub(crate) fn stop_lifetime(record: &mut InstanceRecord, now: TimeMs) {
             left
         },
         renewed: record.pause.is_some(),
+        waking: record.is_waking(),
         since: record.pause.map_or(now, |pause| pause.since),
     });
 }

@@ -35,11 +35,20 @@ pub(crate) fn create(
         d.state
             .require_format_4("automatic pauses without memory")?;
     }
+    if spec.pause.idle.is_some() {
+        d.state
+            .require_format(DataFormat::Turns, "pauses of idle sandboxes")?;
+    }
     // Older servers cannot read the field. A microVM's saved memory depends on whether it has an
     // interface. Without the field, an update is refused with its own error.
-    let supports_updates = d.state.data_format() >= DataFormat::Turns && !spec.isolation.is_guest();
+    let is_native_format_5 =
+        d.state.data_format() >= DataFormat::Turns && !spec.isolation.is_guest();
     let mut spec = InstanceSpec::from(spec);
-    spec.attached.network_updates &= supports_updates;
+    spec.attached.network_updates &= is_native_format_5;
+    // Until all servers can read the field, a sandbox reserves its limit.
+    if !is_native_format_5 && spec.attached.reserve_memory.take().is_some() && !spec.is_guest() {
+        spec.requests.memory = spec.resources.memory;
+    }
     let spec = Arc::new(spec);
     crate::access::decide::token::check_instance_host_access(d, &spec)?;
     admit(d, &spec)?;

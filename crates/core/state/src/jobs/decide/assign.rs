@@ -9,6 +9,7 @@ use prism_types::{InstanceId, InstanceState, JobState, NodeId, TaskState};
 
 use super::job_draft::JobDraft;
 use crate::decide::draft::ChangeBuilder;
+use crate::instances::decide::reservation;
 use crate::{
     Action, AllowanceCheck, DataFormat, InstanceRecord, Node, NodeAffinity, Placement, Plan, Reply,
     Subject, infeasible_reason, instance_mismatch,
@@ -65,7 +66,10 @@ fn place(d: &mut ChangeBuilder<'_>, p: &Placement, added: &mut BTreeMap<NodeId, 
     let no = node.record.no;
     let free = node.record.capacity.minus(&d.reserved(node), 1);
     let on_node = added.entry(p.node).or_default();
-    let Some(job) = d.job(p.job).filter(|j| j.is_schedulable()) else {
+    let Some(job) = d
+        .job(p.job)
+        .filter(|j| j.is_schedulable() && !j.job.exceeds_concurrency())
+    else {
         return 0;
     };
     let (spec, per_task) = (&job.job.spec, job.task_resources());
@@ -159,6 +163,9 @@ fn mark_running(d: &mut ChangeBuilder<'_>, p: &Placement) {
 
 fn place_instance(d: &mut ChangeBuilder<'_>, id: InstanceId, node: NodeId, note: &str) -> bool {
     let instance = d.state.instances.get(&id);
+    if let Some(sandbox) = instance.filter(|it| it.is_waking()) {
+        return reservation::restore(d, sandbox, node);
+    }
     let Some(instance) = instance.filter(|s| s.state == InstanceState::Pending) else {
         return false;
     };
@@ -190,7 +197,8 @@ pub(crate) fn start_instance(
     if let Some(port) = d.taken_port(node, &spec.attached.publish).or(workload_port) {
         return Err(format!("already publishes port {}", port.outside.port()));
     }
-    let reserved = d.reserved(node).plus(&spec.reserves(), 1);
+    let needed = node.record.reservation(spec);
+    let reserved = d.reserved(node).plus(&needed, 1);
     if !reserved.fits(&node.record.capacity) || !spec.resources.fits(&node.record.capacity) {
         let lacking = if reserved.gpu > node.record.capacity.gpu {
             "free gpu"
@@ -212,6 +220,7 @@ pub(crate) fn start_instance(
     d.set_reserved(node, reserved);
     d.take_ports(node, id.0, &spec.attached.publish);
     let record = InstanceRecord {
+        spec: reservation::with_memory(spec, needed.memory),
         state: InstanceState::Starting,
         node: Some(node_id),
         disk_node: None,

@@ -23,6 +23,7 @@ const LIMITS: Limits = Limits {
     // A whole CPU would be dedicated to the run from its start, ahead of the job's own task.
     cpu: MilliCpu(900),
     memory: Bytes::mib(512),
+    memory_reserved: None,
     pids: 32,
     nofile: 1_024,
     io_bytes_per_s: 0,

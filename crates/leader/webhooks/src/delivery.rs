@@ -138,6 +138,11 @@ fn has_labels(app: &App, state: &State, hook: &WebhookRecord, event: &EventView)
     };
     let labels = labels_of(id)
         .cloned()
+        .or_else(|| {
+            let run = state.pipeline_run(prism_types::PipelineId(id))?;
+            let label = (prism_state::PIPELINE_LABEL.to_owned(), run.name.to_string());
+            Some([label].into())
+        })
         .or_else(|| Some(jobs::removed_view(app, id)?.labels))
         .or_else(|| Some(workloads::removed_view(app, id)?.labels));
     let has_all = labels.map(|labels| {

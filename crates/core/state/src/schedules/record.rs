@@ -122,11 +122,6 @@ impl State {
         self.scheduled_specs.get(&id)
     }
 
-    /// The job specs of all schedules. Their images, uploaded directories and volumes count as in use.
-    pub fn scheduled_specs(&self) -> impl Iterator<Item = &JobSpec> {
-        self.scheduled_specs.values().map(|spec| &**spec)
-    }
-
     /// A schedule by id or name.
     ///
     /// # Errors
@@ -182,6 +177,19 @@ impl State {
         spec: &JobSpec,
         now: TimeMs,
     ) -> Result<(), Rejection> {
+        let name = &spec.name;
+        let advice = format!("take over the schedule with: prismctl schedule resume {name}");
+        self.check_submitter_with(owner, spec, now, &advice)
+    }
+
+    /// `advice` says how to continue with another token.
+    pub(crate) fn check_submitter_with(
+        &self,
+        owner: Option<&OwnerRecord>,
+        spec: &JobSpec,
+        now: TimeMs,
+        advice: &str,
+    ) -> Result<(), Rejection> {
         let Some(owner) = owner else { return Ok(()) };
         let (name, namespace) = (&owner.name, &spec.namespace);
         let resource_type = spec.sweep().map_or(Noun::Jobs, |_| Noun::Sweeps);
@@ -198,10 +206,7 @@ impl State {
             Some(_) => format!(
                 "the token {name:?} may not create {resource_type} in namespace {namespace}"
             ),
-            None => format!(
-                "the owner's token {name:?} is no longer valid; take over the schedule with: prismctl schedule resume {}",
-                spec.name
-            ),
+            None => format!("the owner's token {name:?} is no longer valid; {advice}"),
         };
         Err(Rejection::new(Reason::Forbidden, message))
     }

@@ -30,7 +30,7 @@ fn common() -> Value {
         "retries": 2, "backoff": {"initial": "1s", "factor": 2.0, "max": "10s", "jitter": 0.1},
         "timeout": "5m", "grace": "30s", "file_times": [1], "volumes": ["/data:/data:ro"], "concurrency": 3, "priority": 5, "max_failures": 1, "after": ["b"],
         "labels": {"team": "blue"}, "network": ["a.example:443"], "publish": [8080], "secrets": ["key"], "devices": ["scope"],
-        "services": ["web"], "inputs": ["a.csv"], "outputs": ["out"], "trees": [{"sha256": "0".repeat(64)}],
+        "services": ["web"], "inputs": ["a.csv", {"job": "b"}, {"sweep": "c", "best": true, "at": "model"}], "outputs": ["out"], "trees": [{"sha256": "0".repeat(64)}],
         "overflow": {"clusters": ["b"], "after": "1m", "prefer": "latency"}, "export_secrets": true,
         "constraints": {"disk": "ssd", "zone": ["a", "b"], "rack": {"not": "r1"}}, "preempt": true,
     })
@@ -58,6 +58,7 @@ fn jobs() -> Vec<Value> {
     vec![
         with(remote(), json!({"job": "a"})),
         with(models(), json!({"job": "a", "command": ["x"]})),
+        json!({"job": "a", "command": ["x"], "retries": 1, "retry_memory": {"factor": 1.5, "max": "1Gi"}}),
         json!({"job": "a", "command": ["x"], "pools": ["burst", "*"], "verify": 2}),
         with(
             common(),
@@ -141,7 +142,7 @@ fn the_sandbox_schema_matches_the_parser() {
         "volumes": [{"name": "data"}], "network": "internet", "publish": [8080], "secrets": ["key"], "devices": ["scope"],
         "constraints": {"disk": "ssd"}, "services": "web", "isolation": "sandbox", "cold_boot": true, "monitor": "qemu",
         "pause": {"on_timeout": true, "discard_memory": true, "wake": true, "retention": "1h"}, "annotations": {"a": "b"},
-        "network_updates": true,
+        "network_updates": true, "reserve": {"memory": "32Mi"},
     });
     let body = with(body, models());
     let parsed = parse_sandbox_wire(&serde_json::to_vec(&body).unwrap()).unwrap();

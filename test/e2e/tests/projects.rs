@@ -5,6 +5,7 @@ mod bytecode;
 mod choosing;
 mod folders;
 mod images;
+mod job_inputs;
 mod outputs;
 mod python;
 mod registries;

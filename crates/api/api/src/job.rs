@@ -50,6 +50,18 @@ wire! {
         pub other_active: u32,
     }
 
+    /// The job or sweep whose outputs an entry of `inputs` reads.
+    pub struct JobInputView {
+        /// Its name, or the text in `inputs` if it was removed.
+        pub name: String,
+        /// Its ID.
+        pub id: JobId,
+        /// Index of the best beam, once it has been selected.
+        pub trial: Option<u32>,
+        /// Mount path.
+        pub at: String,
+    }
+
     /// A job.
     pub struct JobView {
         /// Unique ID.
@@ -81,6 +93,9 @@ wire! {
         /// The job that each job name in `after` selected at submission.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub after_jobs: Option<Vec<SelectedJobView>>,
+        /// The jobs whose outputs this job reads. It waits for them too.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub inputs: Option<Vec<JobInputView>>,
         /// Key-value labels.
         pub labels: Labels,
         /// Reason for not completing successfully.
@@ -115,9 +130,12 @@ wire! {
         /// Task name, if set.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub name: Option<String>,
-        /// Input line, in a `map` job.
+        /// Input line, in a `map` job. With columns, the row as comma-separated values.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub item: Option<String>,
+        /// The row's values as strings by column name, in a `map` job with columns.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub columns: Option<Map<String, Value>>,
         /// Current state.
         pub status: TaskState,
         /// Number of the latest attempt, starting at 1; 0 before the first.

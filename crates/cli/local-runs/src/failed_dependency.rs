@@ -35,6 +35,7 @@ pub fn record(spec: &JobSpec, after: Vec<String>, why: &str) -> Result<(), Local
         namespace: spec.namespace.to_string(),
         owner: None,
         emulating_nodes: None,
+        inputs: None,
         remote: None,
         owner_token: None,
         kind: match spec.work {

@@ -213,6 +213,11 @@ pub enum DataAnswer {
     ModelUsage(Box<UsageReceipt>),
     /// The decision about a model call. Since data format 5.
     ModelCall(Admission),
+    /// Part of a job input. Since data format 5.
+    InputPage(Box<crate::InputPage>),
+    /// The reason why a job input cannot be read, which is retryable if waiting may help. Since
+    /// data format 5.
+    InputUnavailable(Box<prism_types::Rejection>),
 }
 
 impl DataAnswer {
@@ -254,6 +259,8 @@ pub enum DataRequest {
     ModelUsage(Vec<MeterSnapshot>),
     /// Requests a [`DataAnswer::ModelCall`]. Since data format 5.
     ModelCall(Box<AdmissionRequest>),
+    /// Lists or reads the outputs that a job takes as an input. Since data format 5.
+    JobInput(Box<crate::InputQuery>),
 }
 
 impl DataCall {

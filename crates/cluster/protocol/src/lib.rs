@@ -11,6 +11,7 @@ mod build_step;
 mod calls;
 mod data;
 pub mod data_tasks;
+mod job_inputs;
 pub mod logs;
 mod message;
 mod node;
@@ -38,6 +39,7 @@ pub use data::{
     ContentQuery, DataAnswer, DataCall, DataRequest, InstanceUsage, RedactedBytes, RetainedInputs,
     StreamPiece, StreamWriter,
 };
+pub use job_inputs::{InputPage, InputQuery, InputTask};
 pub use message::{
     AssignedTask, ControlEnd, Hello, JobBundle, Resume, StopWhy, TaskMetric, TaskOutcome,
     TaskPhase, ToControl, ToWorker, WorkerEnd, pair,

@@ -88,6 +88,10 @@ impl crate::Attachments {
             let why = "cannot be combined with `services`, because tasks on borrowed machines are outside the service network";
             return Err(("pools", why.to_owned()));
         }
+        if !rules.pools.is_empty() && !self.job_inputs.is_empty() {
+            let why = "cannot be combined with `inputs` from other jobs, because borrowed machines may not read the cluster's outputs";
+            return Err(("pools", why.to_owned()));
+        }
         Ok(())
     }
 }

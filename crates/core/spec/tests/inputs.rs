@@ -38,3 +38,38 @@ fn overlapping_mounts_are_refused() {
         assert!(job(inputs).unwrap_err().to_string().contains("overlap"));
     }
 }
+
+#[test]
+fn job_inputs_round_trip_beside_bucket_inputs() {
+    let best = json!({"sweep": "tune", "best": true, "at": "/model"});
+    let sent = job(json!([{"job": "prep"}, "a", best])).unwrap();
+    let wire = sent.to_wire();
+    assert_eq!(
+        wire["inputs"],
+        json!([{"key": "a", "at": "/work/a"}, {"job": "prep", "at": "/work/prep"}, best])
+    );
+    assert_eq!(job(wire["inputs"].clone()).unwrap().spec, sent.spec);
+    assert!(sent.spec.dependencies().eq(["prep", "tune"]));
+}
+
+#[test]
+fn a_malformed_job_input_is_refused() {
+    for (inputs, word) in [
+        (json!([{"job": "a", "best": true}]), "`best`"),
+        (json!([{"job": "a", "key": "b"}]), "exactly one"),
+        (json!([{"at": "a"}]), "exactly one"),
+        (json!([{"job": "a"}, "a"]), "overlap"),
+    ] {
+        let error = job(inputs).unwrap_err().to_string();
+        assert!(error.contains(word), "{error}");
+    }
+}
+
+#[test]
+fn patterns_among_a_producers_outputs_are_optional() {
+    let body = json!({"job": "a", "command": ["x"], "outputs": ["model.pt", "*.png"]});
+    let producer = parse_wire(WireKind::Job, body.to_string()).unwrap().spec;
+    let reader = job(json!([{"job": "a"}])).unwrap().spec;
+    let required = reader.attached.job_inputs[0].required_outputs(&producer);
+    assert!(required.eq(["model.pt"]));
+}

@@ -46,6 +46,20 @@ impl Scope {
         })
     }
 
+    /// Stores a manifest that was built on this node, and returns the digest that opens its tree.
+    ///
+    /// # Errors
+    /// Fails on a disk error.
+    pub fn add_manifest(&self, manifest: &Manifest) -> io::Result<String> {
+        let bytes = manifest.to_bytes();
+        let (sha256, _) = prism_objects::sha256_of(bytes.as_slice())?;
+        if self.missing_from(&sha256)?.is_some() {
+            private_dir(&self.0.join("objects"))?;
+            self.objects().put(&[(sha256.clone(), bytes.as_slice())])?;
+        }
+        Ok(sha256)
+    }
+
     fn fetch_tree(&self, sha256: &str, dir: &Path, peers: &dyn Peers) -> io::Result<()> {
         let manifest = Manifest::parse(&self.document(sha256, limits::MANIFEST_MAX, peers)?)
             .map_err(invalid)?;
@@ -102,34 +116,49 @@ impl Tree {
 
     /// Returns a layer directory that contains the tree as `work`, building it on first use.
     pub fn layer(&self) -> io::Result<PathBuf> {
-        let (layer, new, objects) = (
-            self.dir.join("layer"),
-            self.dir.join("unfinished"),
-            self.dir.join("objects"),
-        );
+        let (layer, new) = (self.dir.join("layer"), self.dir.join("unfinished"));
         if layer.exists() {
             return Ok(layer);
         }
-        let manifest = Manifest::parse(&fs::read(objects.join(&self.sha256))?).map_err(invalid)?;
         // Prevent two trees from setting a shared object's modification time concurrently.
         let _lock = FileLock::directory(&self.scope.0.join("objects"))?;
         // Remove any leftovers from a crash.
         let _ = fs::remove_dir_all(&new);
-        let (root, mut copies) = (new.join("work"), Vec::new());
-        create_readable_dir(&root)?;
+        self.build(&new.join("work"), true)?;
+        fs::rename(&new, &layer)?;
+        Ok(layer)
+    }
+
+    /// Creates the directory `to` with copies of the files, unless it exists. Unlike a layer, it
+    /// shares nothing with the store, so it suits programs that cannot be kept from writing to it.
+    pub fn copy_to(&self, to: &Path) -> io::Result<()> {
+        if to.exists() {
+            return Ok(());
+        }
+        let new = to.with_extension("unfinished");
+        // Remove any leftovers from a crash.
+        let _ = fs::remove_dir_all(&new);
+        self.build(&new, false)?;
+        fs::rename(&new, to)
+    }
+
+    fn build(&self, root: &Path, may_link: bool) -> io::Result<()> {
+        let (objects, mut copies) = (self.dir.join("objects"), Vec::new());
+        let manifest = Manifest::parse(&fs::read(objects.join(&self.sha256))?).map_err(invalid)?;
+        create_readable_dir(root)?;
         for entry in &manifest.entries {
             let path = root.join(&entry.path);
-            create_readable_dir(path.parent().unwrap_or(&root))?;
+            create_readable_dir(path.parent().unwrap_or(root))?;
             match (&entry.sha256, &entry.link) {
-                (Some(sha256), _) => copies
-                    .extend(link_or_copy(&objects.join(sha256), entry, &path)?.then_some(path)),
+                (Some(sha256), _) => {
+                    let is_copy = link_or_copy(&objects.join(sha256), entry, &path, may_link)?;
+                    copies.extend(is_copy.then_some(path));
+                }
                 (None, Some(target)) => std::os::unix::fs::symlink(target, path)?,
                 (None, None) => create_readable_dir(&path)?,
             }
         }
-        prism_fs::sync_batch(&copies)?;
-        fs::rename(&new, &layer)?;
-        Ok(layer)
+        prism_fs::sync_batch(&copies)
     }
 }
 
@@ -145,7 +174,12 @@ fn create_readable_dir(dir: &Path) -> io::Result<()> {
 
 /// Hard-links an object to `to`, or copies it if it already has a different mode or time. Returns
 /// whether it was copied.
-fn link_or_copy(object: &Path, entry: &ManifestEntry, to: &Path) -> io::Result<bool> {
+fn link_or_copy(
+    object: &Path,
+    entry: &ManifestEntry,
+    to: &Path,
+    may_link: bool,
+) -> io::Result<bool> {
     let (mode, time) = (
         if entry.executable { 0o755 } else { 0o644 },
         UNIX_EPOCH + Duration::from_millis(entry.modified.0),
@@ -155,7 +189,7 @@ fn link_or_copy(object: &Path, entry: &ManifestEntry, to: &Path) -> io::Result<b
     let current_mode = meta.permissions().mode() & 0o777;
     let can_link = current_mode == prism_objects::INITIAL_MODE
         || (current_mode, meta.modified()?) == (mode, time);
-    let is_copy = !can_link || fs::hard_link(object, to).is_err();
+    let is_copy = !may_link || !can_link || fs::hard_link(object, to).is_err();
     if is_copy {
         let mut copy = File::create_new(to)?;
         io::copy(&mut file, &mut copy)?;

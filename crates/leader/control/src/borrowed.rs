@@ -92,10 +92,11 @@ impl Control {
             DataRequest::Content(scope, image, _) => may_read(scope, image.as_deref()),
             DataRequest::Fetch(objects, _) => match &**objects {
                 ObjectSet::Content(scope, image, _) => may_read(scope, image.as_deref()),
-                ObjectSet::Snapshot(..) | ObjectSet::Blobs(..) => false,
+                ObjectSet::Snapshot(..) | ObjectSet::Blobs(..) | ObjectSet::ContentOn(..) => false,
             },
             DataRequest::Blobs(..)
             | DataRequest::Snapshot(..)
+            | DataRequest::JobInput(_)
             | DataRequest::Visitor(_)
             | DataRequest::ModelUsage(_)
             | DataRequest::ModelCall(_) => false,

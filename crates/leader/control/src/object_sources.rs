@@ -12,6 +12,12 @@ use crate::Control;
 
 /// Streams leave this many of a node's request permits for its other requests.
 const RESERVED_REQUESTS: usize = 32;
+const INVALID_RANGES: &str = "the ranges are invalid";
+
+fn first_if_valid(ranges: &[ContentRange]) -> Option<&ContentRange> {
+    let is_valid = |range| ContentRange::checked_length(range).is_some();
+    ranges.first().filter(|_| ranges.chunks(1).all(is_valid))
+}
 
 impl Control {
     /// Serves a fetch that [`Self::authorize_request`] has allowed.
@@ -23,17 +29,15 @@ impl Control {
     ) -> Result<DataAnswer, String> {
         let (holder, request) = match objects {
             ObjectSet::Content(scope, image, ranges) => {
-                let is_valid = ranges
-                    .chunks(1)
-                    .all(|range| ContentRange::checked_length(range).is_some());
-                let first = ranges
-                    .first()
-                    .filter(|_| is_valid)
-                    .ok_or("the ranges are invalid")?;
+                let first = first_if_valid(&ranges).ok_or(INVALID_RANGES)?;
                 let probe = ContentQuery::Size(first.sha256.clone());
                 let (holder, _) = self
                     .query_holders(to, &history.failed, &scope, image, probe)
                     .await?;
+                (holder, StreamRequest::Content(scope, ranges))
+            }
+            ObjectSet::ContentOn(holder, scope, ranges) => {
+                first_if_valid(&ranges).ok_or(INVALID_RANGES)?;
                 (holder, StreamRequest::Content(scope, ranges))
             }
             ObjectSet::Blobs(run, objects) => {

@@ -304,6 +304,7 @@ impl Control {
                     .await
                     .map(DataAnswer::ModelCall)
                     .map_err(|why| why.message),
+                DataRequest::JobInput(query) => Ok(control.serve_input(node, *query).await),
                 DataRequest::Fetch(objects, history) => {
                     control.find_source(node, *objects, history).await
                 }

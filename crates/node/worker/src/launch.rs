@@ -129,6 +129,11 @@ fn isolation(config: &Config, spec: &JobSpec) -> Result<(Isolation, bool), Runti
     }
 }
 
+/// Whether the job's tasks run without a sandbox on this node.
+pub(crate) fn is_unsandboxed(config: &Config, spec: &JobSpec) -> bool {
+    isolation(config, spec).is_ok_and(|(isolation, _)| !isolation.is_isolated())
+}
+
 /// Chooses the storage for a task's writes.
 fn scratch_of(
     config: &Config,

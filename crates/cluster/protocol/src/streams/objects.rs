@@ -27,6 +27,8 @@ pub enum ObjectSet {
     Snapshot(InstanceId, NodeId, u64),
     /// Agent data in the namespace of a run, with each object's length.
     Blobs(InstanceId, Vec<(prism_agent_blobs::ObjectId, usize)>),
+    /// Byte ranges of a content scope, from the given node. Since data format 5.
+    ContentOn(NodeId, String, Vec<ContentRange>),
 }
 
 /// Earlier failures of a fetch. The leader uses them to choose a different source or route.

@@ -105,7 +105,7 @@ pub(super) fn attachments(
         start: super::program::start_settings(top, kind.is_some())?,
         ..Attachments::default()
     };
-    attached.inputs = super::inputs::inputs(top, &attached)?;
+    super::inputs::add_inputs(top, isolation, &mut attached)?;
     let mut headers = std::collections::BTreeSet::new();
     for secret in &attached.secrets {
         if let (Some(host), Some(header)) = (&secret.host, &secret.header)

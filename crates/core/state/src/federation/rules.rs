@@ -23,7 +23,7 @@ pub(crate) fn travel_obstacle(spec: &JobSpec) -> Option<String> {
             "volumes",
             spec.volumes.len() + attached.volumes.len() + attached.paths.len(),
         ),
-        ("inputs", attached.inputs.len()),
+        ("inputs", attached.inputs.len() + attached.job_inputs.len()),
         ("services", attached.services.len()),
         ("publish", attached.publish.len()),
     ];
@@ -81,7 +81,7 @@ impl State {
         if !job.record.is_runnable() {
             return Err("it is paused or waits for other jobs".to_owned());
         }
-        if job.spec.revision() > 0 {
+        if job.spec.extensions() > 0 {
             return Err("the sweep was extended".to_owned());
         }
         if let Some(why) = travel_obstacle(&job.spec).or_else(|| secret_obstacle(&job.spec)) {

@@ -16,6 +16,9 @@ pub struct ResolvedAfter {
     /// The job that each name selected.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub names: Vec<SelectedJob>,
+    /// The outputs that each of the spec's job inputs selects. Needs data format 5.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub inputs: Vec<crate::ResolvedInput>,
 }
 
 /// The job that a name in `after` selected.

@@ -34,6 +34,8 @@ pub(crate) enum StagingError {
         error: io::Error,
         fix: &'static str,
     },
+    #[error("inputs: cannot read the outputs of {producer}: {error}")]
+    JobInput { producer: String, error: io::Error },
     #[error("there is no snapshot {0:?} on this node")]
     SnapshotMissing(String),
     #[error(

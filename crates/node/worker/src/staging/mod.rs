@@ -14,6 +14,7 @@ pub(crate) mod gpus;
 pub(crate) mod host_binds;
 pub(crate) mod images;
 pub(crate) mod inheritance;
+mod job_inputs;
 mod model_apis;
 pub(crate) mod mount_points;
 pub(crate) mod mounts;
@@ -199,6 +200,7 @@ pub(crate) fn stage_job(
     stage_trees(shared, job.0, &spec.namespace, &spec.project, &mut staged)?;
     staged.compiled = bytecode::stage_job(shared, job.0, spec, &staged.volumes);
     bucket_inputs::stage(&shared.config, job, spec, &mut staged)?;
+    job_inputs::stage(shared, job, spec, &mut staged)?;
     if service.is_some() {
         resolver::stage_gateway(&shared.config, job.0, &[], &mut staged)?;
     }

@@ -15,6 +15,11 @@ const OBJECTS_PER_STREAM: usize = 4096;
 /// Streams that one fetch tries before it reads in chunks.
 const ATTEMPTS_MAX: usize = 8;
 
+/// Describes missing ranges as a request for a stream.
+type StreamFn<'a> = &'a dyn Fn(Vec<ContentRange>) -> ObjectSet;
+/// Reads one batch of ranges without a stream.
+type ReadFn<'a> = &'a dyn Fn(&[ContentRange]) -> io::Result<Vec<u8>>;
+
 impl DataRequester {
     /// A source for the objects that other nodes hold. `scope` names a partition of the content store:
     /// one namespace's files, or the images. An `image` digest selects nodes that have that image.
@@ -24,6 +29,37 @@ impl DataRequester {
             scope,
             image,
         }
+    }
+
+    /// Stores the missing objects, given by digest and size, from streams or else in chunks.
+    /// `progress` gets each batch's length, and its error stops the fetch.
+    pub(super) fn fetch_content(
+        &self,
+        into: &Scope,
+        wanted: &[(&str, u64)],
+        (objects, read): (StreamFn<'_>, ReadFn<'_>),
+        progress: &dyn Fn(usize) -> io::Result<()>,
+    ) -> io::Result<()> {
+        let store = |ranges: Vec<ContentRange>, mut reader: ObjectReader| {
+            into.fetch(ranges, |batch| {
+                let mut data = vec![0; batch.iter().map(|range| range.length as usize).sum()];
+                reader.read_exact(&mut data)?;
+                progress(data.len()).map(|()| data)
+            })
+        };
+        for group in wanted.chunks(OBJECTS_PER_STREAM) {
+            let missing = || {
+                let ranges = into.missing(group)?;
+                Ok((!ranges.is_empty()).then(|| (objects(ranges.clone()), ranges)))
+            };
+            if !self.stream_objects(missing, store)? {
+                into.fetch(into.missing(group)?, |batch| {
+                    let data = read(batch)?;
+                    progress(data.len()).map(|()| data)
+                })?;
+            }
+        }
+        Ok(())
     }
 
     /// Streams objects from one source after another. Before each attempt, `missing` returns the
@@ -104,30 +140,19 @@ impl Peers for ContentPeers<'_> {
         wanted: &[(&str, u64)],
         progress: &dyn Fn(usize),
     ) -> io::Result<()> {
-        let store = |ranges: Vec<ContentRange>, mut reader: ObjectReader| {
-            into.fetch(ranges, |batch| {
-                let mut data = vec![0; batch.iter().map(|range| range.length as usize).sum()];
-                reader.read_exact(&mut data)?;
-                progress(data.len());
-                Ok(data)
-            })
+        let objects = |ranges| {
+            ObjectSet::Content(self.scope.to_owned(), self.image.map(str::to_owned), ranges)
         };
-        for group in wanted.chunks(OBJECTS_PER_STREAM) {
-            let missing = || {
-                let ranges = into.missing(group)?;
-                let (scope, image) = (self.scope.to_owned(), self.image.map(str::to_owned));
-                let objects = ObjectSet::Content(scope, image, ranges.clone());
-                Ok((!ranges.is_empty()).then_some((objects, ranges)))
-            };
-            if !self.leader.stream_objects(missing, store)? {
-                into.fetch(into.missing(group)?, |batch| {
-                    let data = self.query(ContentQuery::Read(batch.to_vec()))?.into_bytes();
-                    progress(data.len());
-                    Ok(data.into())
-                })?;
-            }
-        }
-        Ok(())
+        let read = |batch: &[ContentRange]| {
+            let answer = self.query(ContentQuery::Read(batch.to_vec()))?;
+            Ok(Vec::from(answer.into_bytes()))
+        };
+        let progress = |length| {
+            progress(length);
+            Ok(())
+        };
+        self.leader
+            .fetch_content(into, wanted, (&objects, &read), &progress)
     }
 }
 

@@ -5,8 +5,8 @@ use axum::body::Body;
 use axum::http::Response;
 use axum::http::{HeaderValue, StatusCode, header};
 use prism_api::{OutputFile, Page, TaskFiles};
-use prism_control::DataNode;
-use prism_protocol::{StreamRequest, rpc};
+use prism_control::{DataNode, OutputsError};
+use prism_protocol::StreamRequest;
 use prism_spec::{ContentRange, Manifest};
 use prism_state::State;
 use prism_types::{JobId, Reason, TaskRef, TaskState};
@@ -19,8 +19,6 @@ use crate::handler::direct::StreamDelivery;
 use crate::handler::{list, response};
 use crate::routes::jobs;
 
-/// Maximum number of nodes queried for one task's files.
-const QUERIED_NODES_MAX: usize = 4;
 /// A page ends after the task that reaches this many files.
 const PAGE_FILES_MAX: usize = 5_000;
 
@@ -76,45 +74,11 @@ async fn find(app: &App, job: JobId, row: &TaskRow) -> ApiResult<Option<(Manifes
         index: row.task.index,
         attempt: row.task.attempt,
     };
-    let mut why = "the files are not in a bucket".to_owned();
-    let mut none_saved = false;
-    for node in app
-        .control
-        .data_nodes_preferring(task_node, QUERIED_NODES_MAX)
-        .await
-    {
-        match node.service.call(rpc::OutputManifest(task)).await {
-            Ok(manifest) => {
-                return Ok(Some((
-                    Manifest::parse(&manifest).map_err(|why| ApiError::new(Reason::Lost, why))?,
-                    node,
-                )));
-            }
-            Err(e) if e.reason != Reason::NotFound => why = e.message,
-            Err(_) if row.task.state == TaskState::Completed => {}
-            Err(_) if task_node == Some(node.id) => return Ok(None),
-            Err(_) => none_saved |= task_node.is_none(),
-        }
+    match app.control.task_outputs(task).await {
+        Ok(saved) => Ok(saved.map(|saved| (saved.manifest, saved.node))),
+        Err(OutputsError::Unreachable(why)) => Err(ApiError::new(Reason::Lost, why).retryable()),
+        Err(OutputsError::Missing(why)) => Err(ApiError::new(Reason::Lost, why)),
     }
-    if none_saved {
-        return Ok(None);
-    }
-    let node = row.node.as_deref().unwrap_or("(unknown)");
-    Err(
-        match row.node.is_some()
-            && task_node.is_some_and(|task_node| app.control.node(task_node).is_none())
-        {
-            true => ApiError::new(
-                Reason::Lost,
-                format!("its node {node} is not connected, and {why}"),
-            )
-            .retryable(),
-            false => ApiError::new(
-                Reason::Lost,
-                format!("its node {node} was removed or has lost the files, and {why}"),
-            ),
-        },
-    )
 }
 
 /// Returns the requested file's SHA-256, its size and the node that serves it.

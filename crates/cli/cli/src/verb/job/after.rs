@@ -1,6 +1,6 @@
-//! Reports which job each name in `after` selected.
+//! Reports which job each name in `after` or `inputs` selected.
 
-use prism_api::{JobView, SelectedJobView};
+use prism_api::{JobInputView, JobView, SelectedJobView};
 use prism_spec::after_target;
 
 use crate::output::human;
@@ -15,6 +15,12 @@ pub(super) fn describe(job: &JobView) -> String {
         }
     });
     entries.collect::<Vec<_>>().join(", ")
+}
+
+/// An input's mount path, and the job or beam whose outputs are there.
+pub(super) fn describe_input(input: &JobInputView) -> String {
+    let beam = (input.trial).map_or_else(String::new, |index| format!("beam {index} of "));
+    format!("{} from {beam}{} ({})", input.at, input.name, input.id)
 }
 
 /// Warns if the submitter may have meant another job with the same name.

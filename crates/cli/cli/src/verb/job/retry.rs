@@ -102,7 +102,8 @@ async fn note_cancelled_dependents(
             let mut required = job.after.iter().filter_map(|entry| required_target(entry));
             dependency.id < job.id
                 && dependency.namespace == job.namespace
-                && required.any(refers_to)
+                && (required.any(refers_to)
+                    || job.inputs.iter().flatten().any(|it| it.id == dependency.id))
         };
         if job.reason == Some(Reason::DependencyFailed) && upstream.iter().any(depends_on) {
             out.note(&format!(

@@ -37,10 +37,33 @@ impl Upstream {
         }
     }
 
+    /// Adds a job whose outputs are read. A continued sweep has other outputs, so its finish time counts.
+    fn with_producer(self, job: &JobView) -> Self {
+        Self {
+            newest: self.newest.max(Some(job.id)),
+            last_finished: self
+                .last_finished
+                .max(job.finished.or(Some(TimeMs(u64::MAX)))),
+        }
+    }
+
     /// Whether any dependency ran after `run`, which makes the results of `run` stale.
     pub(super) fn is_later_than(&self, run: &JobView) -> bool {
         self.newest > Some(run.id) || run.started.is_some_and(|at| self.last_finished > Some(at))
     }
+}
+
+/// Refuses a job that reads another job's outputs. Only the stages of a pipeline share a local node.
+pub(super) fn reject_job_inputs(spec: &JobSpec) -> Result<(), Failure> {
+    let Some(input) = spec.attached.job_inputs.first() else {
+        return Ok(());
+    };
+    let why = format!(
+        "inputs: without a server, {} cannot read the outputs of {}, which is a separate run; nothing was run",
+        spec.name, input.source
+    );
+    Err(Failure::invalid(why)
+        .next("put both in one file with `pipeline: NAME` and `stages:`, and run that file"))
 }
 
 /// Calls [`resolve_after`] for `prismctl run`, and records a rejection due to a failed dependency.
@@ -123,7 +146,7 @@ pub fn resolve_after(spec: &mut JobSpec) -> Result<Upstream, Failure> {
     Ok(views.fold(Upstream::default(), Upstream::with))
 }
 
-/// Computes the [`Upstream`] of the server jobs that `after` selects by name or group.
+/// Computes the [`Upstream`] of the server jobs that `after` selects by name or group, and that `inputs` selects.
 pub async fn upstream(server: &Server, spec: &JobSpec) -> Result<Upstream, Failure> {
     let mut upstream = Upstream::default();
     for name in spec.after.iter().map(|text| after_target(text)) {
@@ -146,6 +169,18 @@ pub async fn upstream(server: &Server, spec: &JobSpec) -> Result<Upstream, Failu
             // A name selects only its newest job.
             let counted = others.take(if field == "name" { 1 } else { usize::MAX });
             upstream = counted.fold(upstream, Upstream::with);
+        }
+    }
+    let producers = spec.attached.job_inputs.iter().map(|input| &*input.source);
+    for source in producers.filter(|source| *source != spec.name.as_str()) {
+        let request = routes::JobGet
+            .at(source)
+            .query("namespace", &spec.namespace);
+        match server.call(request).await {
+            Ok(job) => upstream = upstream.with_producer(&job),
+            // A submission reports the missing job.
+            Err(e) if e.reason() == Some(Reason::NotFound) => {}
+            Err(e) => return Err(e),
         }
     }
     Ok(upstream)
@@ -247,7 +282,7 @@ fn best_row(best: &Value) -> Option<BeamRow> {
 /// Whether a run on the server used the current best results of the sweeps that `file` references.
 pub async fn has_same_best(server: &Server, file: &JobSpec, run: &str) -> Result<bool, Failure> {
     let best_refs = file.best_refs();
-    if best_refs.is_empty() || file.after.is_empty() {
+    if best_refs.is_empty() || !file.has_dependencies() {
         return Ok(true);
     }
     let spec_of = async |id: &str| {

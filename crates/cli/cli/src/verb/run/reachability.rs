@@ -71,11 +71,15 @@ pub async fn reachable(
     }))
 }
 
-/// Whether to run on this server. False for a local server that cannot provide the job's sandbox or
-/// host volumes. Warns if the job builds on a local run that the server does not know.
-pub async fn should_use_server(server: &Server, spec: &JobSpec, out: &CliOutput) -> bool {
-    // This machine's limits do not apply to work that can run elsewhere.
-    if backend::is_remote_only() || crate::offload_args::may_leave(spec) || spec.attached.verify {
+/// Whether the work needs more than this machine, whose limits then do not apply.
+fn needs_server(spec: &JobSpec) -> bool {
+    backend::is_remote_only() || crate::offload_args::may_leave(spec) || spec.attached.verify
+}
+
+/// Whether the server can run a job. False for a local server that cannot provide the job's sandbox
+/// or host volumes.
+pub async fn can_run(server: &Server, spec: &JobSpec, out: &CliOutput) -> bool {
+    if needs_server(spec) {
         return true;
     }
     let target = server.target();
@@ -105,7 +109,18 @@ pub async fn should_use_server(server: &Server, spec: &JobSpec, out: &CliOutput)
         out.note("this machine's server does not allow host volumes (--allow-plain); running locally instead");
         return false;
     }
-    let dependencies = spec.after.iter().map(|name| after_target(name));
+    true
+}
+
+/// Like [`can_run`], and warns if the job builds on a local run that the server does not know.
+pub async fn should_use_server(server: &Server, spec: &JobSpec, out: &CliOutput) -> bool {
+    if needs_server(spec) {
+        return true;
+    }
+    if !can_run(server, spec, out).await {
+        return false;
+    }
+    let dependencies = spec.dependencies().map(after_target);
     for name in dependencies.chain(spec.sweep().map(|_| spec.name.as_str())) {
         if has_run(name, RunAccess::Read) && !server.has_job(name).await {
             out.note(&format!("{name} ran locally, and the server has no record of it; use --local to continue from that run"));

@@ -64,7 +64,7 @@ pub(crate) struct ActiveDependencies<'a> {
 impl<'a> ActiveDependencies<'a> {
     pub fn of(state: &'a State) -> Self {
         let mut found = Self::default();
-        for job in state.active_jobs().filter(|it| !it.spec.after.is_empty()) {
+        for job in state.active_jobs().filter(|it| it.spec.has_dependencies()) {
             let any = selected(state, job).map(Job::id);
             let ids = job.record.after.iter().copied().chain(any);
             found.by_id.extend(ids.map(|id| (id, job)));

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use prism_spec::{BeamRow, BestRef, JobSpec, after_target};
 use prism_types::{JobId, Name, Reason, Rejection};
 
-use super::settle;
+use super::{inputs, settle};
 use crate::decide::draft::ChangeBuilder;
 use crate::{Change, Job, JobChange, State};
 
@@ -23,7 +23,7 @@ fn resolve_sweep<'a>(
     let listed = record
         .into_iter()
         .flat_map(|it| it.after.iter().chain(&it.waiting_for));
-    let by_id = spec.after.iter().filter_map(|after| {
+    let by_id = spec.dependencies().filter_map(|after| {
         let id: JobId = after_target(after).parse().ok()?;
         (id.to_string() == after_target(after)).then_some(id)
     });
@@ -35,21 +35,21 @@ fn resolve_sweep<'a>(
 }
 
 fn runs_after(spec: &JobSpec, text: &str) -> bool {
-    spec.after.iter().any(|after| after_target(after) == text)
+    spec.dependencies().any(|after| after_target(after) == text)
 }
 
 /// Rejects placeholders that can never be resolved. One that names no job is left as literal text,
 /// unless the job depends on a sweep.
 pub(crate) fn check(state: &State, spec: &JobSpec, job: JobId) -> Result<(), Rejection> {
     let invalid = |why: String| Rejection::new(Reason::Invalid, why);
-    if let Some(reference) = spec.best_ref_in_space().filter(|_| !spec.after.is_empty()) {
+    if let Some(reference) = spec.best_ref_in_space().filter(|_| spec.has_dependencies()) {
         return Err(invalid(format!(
             "{reference} is not substituted in the space; use it in the command or in env"
         )));
     }
     for reference in spec.best_refs() {
         let Some(sweep) = resolve_sweep(state, spec, job, &reference) else {
-            let after = spec.after.iter().map(|after| after_target(after));
+            let after = spec.dependencies().map(after_target);
             let mut upstream = after.filter_map(|after| state.job_in(&spec.namespace, after));
             match upstream.find(|upstream| upstream.sweep.is_some()) {
                 Some(other) => {
@@ -86,7 +86,7 @@ pub(crate) fn substitute(
     spec: &JobSpec,
     job: JobId,
 ) -> Result<Option<Arc<JobSpec>>, String> {
-    if spec.after.is_empty() {
+    if !spec.has_dependencies() {
         return Ok(None);
     }
     let mut values = BTreeMap::new();
@@ -129,7 +129,8 @@ impl State {
     }
 }
 
-/// Substitutes the best values if this command unblocks the job. Cancels the job if a value is missing.
+/// Substitutes the best values and fixes the inputs if this command unblocks the job. Cancels the job
+/// if a value or an input is missing.
 pub(crate) fn substitute_on_unblock(d: &mut ChangeBuilder<'_>, id: JobId) {
     let Some(job) = d.job(id) else { return };
     let (stored, record) = (job.job, job.record());
@@ -141,10 +142,20 @@ pub(crate) fn substitute_on_unblock(d: &mut ChangeBuilder<'_>, id: JobId) {
     {
         return;
     }
-    match substitute(d, &stored.spec, id) {
-        Ok(spec) => d
-            .changes
-            .extend(spec.map(|spec| Change::Job(JobChange::Spec(id, spec)))),
-        Err(why) => settle::cancel(d, id, Reason::DependencyFailed, why),
+    let earlier = &stored.record.resolved.inputs;
+    let unblocked = substitute(d, &stored.spec, id).and_then(|spec| {
+        let inputs = inputs::with_versions(d, &stored.spec, earlier);
+        inputs.map(|it| (spec, it)).map_err(|why| why.message)
+    });
+    let (spec, inputs) = match unblocked {
+        Ok(both) => both,
+        Err(why) => return settle::cancel(d, id, Reason::DependencyFailed, why),
+    };
+    d.changes
+        .extend(spec.map(|spec| Change::Job(JobChange::Spec(id, spec))));
+    if inputs != *earlier
+        && let Some(job) = d.job(id)
+    {
+        job.record_mut().resolved.inputs = inputs;
     }
 }

@@ -6,7 +6,7 @@ use prism_spec::JobSpec;
 use prism_types::{JobId, Reason, Rejection, TaskState};
 
 use super::job_draft::JobDraft;
-use super::{job, submit};
+use super::{inputs, job, submit};
 use crate::decide::draft::ChangeBuilder;
 use crate::jobs::job::{aggregate_task_index, locate};
 use crate::{EarlyFinish, IncompleteBeams, Job, JobChange, Reply, Subject, Submission};
@@ -62,13 +62,18 @@ pub(crate) fn extend(
             draft.set(*index, cell.ended(TaskState::Cancelled, cell.reason));
         }
     }
+    inputs::check_unread(d.state, stored)?;
     job::reopen(d.state, &mut draft, &requeued, d.now);
     if draft.counts.of(TaskState::Cancelled) > 0 {
         // The sweep continues without the cancelled beams, so they do not count as incomplete.
         draft.sweep_mut().finish = EarlyFinish::Earlier;
     }
     if stored.record.state.is_final() {
-        draft.record_mut().waiting_for = waiting_for;
+        let record = draft.record_mut();
+        if waiting_for.is_empty() {
+            record.resolved.inputs = inputs::with_versions(d, &to.spec, &record.resolved.inputs)?;
+        }
+        record.waiting_for = waiting_for;
     }
     // Store the record even if only the task count changed.
     d.push(JobChange::Put(draft.record().clone()));
@@ -101,14 +106,15 @@ pub(crate) fn retry_with(
 fn check_revision(stored: &Job, new: &JobSpec) -> Result<(), Rejection> {
     let (id, old) = (stored.id(), &*stored.spec);
     if new.revision() != old.revision() + 1 || new.task_count() < stored.record.tasks {
-        let why =
-            format!("{id} was extended by another request at the same time; nothing was changed");
+        let why = format!(
+            "{id} was extended or updated by another request at the same time; nothing was changed"
+        );
         return Err(Rejection::new(Reason::WrongState, why));
     }
     job::check_retryable(stored, aggregate_task_index(old))?;
     let exceeds_concurrency = new
         .concurrency
-        .is_some_and(|limit| limit < stored.slots_total);
+        .is_some_and(|limit| limit < stored.slots_total && old.concurrency != Some(limit));
     if stored.counts.placed() > 0 && new.resources != old.resources || exceeds_concurrency {
         let why = format!(
             "running beams of {id} use different `resources` or exceed the new `concurrency`; extend the sweep after it finishes, or cancel it first"

@@ -6,12 +6,12 @@ use prism_spec::{AfterCondition, JobSpec};
 use prism_types::{JobId, JobState, LEASE_WAIT, Reason, Rejection, TaskState, TimeMs};
 
 use super::job_draft::JobDraft;
-use super::{any_dependencies, cancel_tasks, settle, single, submit};
+use super::{any_dependencies, cancel_tasks, inputs, settle, single, submit};
 use crate::decide::draft::ChangeBuilder;
 use crate::jobs::job::aggregate_task_index;
 use crate::{Action, Change, EarlyFinish, Job, JobChange, RemovedKind, Reply, State, Subject};
 
-fn already_finished(job: &Job, verb: &str) -> Rejection {
+pub(super) fn already_finished(job: &Job, verb: &str) -> Rejection {
     Rejection::new(
         Reason::WrongState,
         format!(
@@ -169,6 +169,7 @@ pub(crate) fn retry(
             format!("job {id} {problem}"),
         ));
     }
+    inputs::check_unread(state, stored)?;
     reopen(state, job, &retried, now);
     job.record_mut().waiting_for.clone_from(&waiting_for);
     block_dependents(d, id, &waiting_for);
@@ -343,6 +344,7 @@ pub(crate) fn pending_dependencies(
     d: &ChangeBuilder<'_>,
     job: &Job,
 ) -> Result<BTreeSet<JobId>, Rejection> {
+    inputs::check_unchanged(d.state, job)?;
     let mut waiting = BTreeSet::new();
     for dep in &job.record.after {
         let state = d.state.job(*dep).map(|j| j.record.state);

@@ -3,16 +3,16 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use prism_spec::{AfterCondition, JobSpec};
+use prism_spec::{AfterCondition, InputPart, JobSpec};
 use prism_types::{JobId, JobNotes, JobState, Name, Reason, Rejection};
 
-use super::{best_of, group, settle};
+use super::{best_of, group, inputs, settle};
 use crate::decide::draft::ChangeBuilder;
 use crate::jobs::view::files_of;
 use crate::view::not_found;
 use crate::{
     Change, DataFormat, Job, JobChange, JobRecord, RemovedRecord, Reply, ResolvedAfter,
-    SelectedJob, State, Subject, Submission, Visibility,
+    ResolvedInput, SelectedJob, State, Subject, Submission, Visibility,
 };
 
 /// Maximum number of active jobs.
@@ -38,7 +38,8 @@ pub(crate) fn submit_behind(
 ) -> Result<Reply, Rejection> {
     check(d.state, s)?;
     crate::access::decide::token::check_job_host_access(d, &s.spec)?;
-    let after = resolve(d.state, &s.spec)?;
+    let mut after = resolve(d.state, &s.spec)?;
+    after.add_inputs(d.state, &s.spec)?;
     best_of::check(d.state, &s.spec, s.id)?;
     let state = d.state;
     let mut waiting_for = after.unmet(state);
@@ -54,6 +55,9 @@ pub(crate) fn submit_behind(
             .map_err(|why| Rejection::new(Reason::Invalid, why))?,
         false => None,
     };
+    if waiting_for.is_empty() {
+        after.inputs = inputs::with_versions(d, &s.spec, &after.inputs)?;
+    }
     let spec = filled.unwrap_or_else(|| Arc::clone(&s.spec));
     let repeats = spec.sweep().and_then(|s| s.repeated_points_warning());
     let mut record = JobRecord {
@@ -178,6 +182,12 @@ pub(crate) fn check_spec(state: &State, s: &Submission) -> Result<(), Rejection>
         return invalid("concurrency is 0; expected 1 or more, or omit it for no limit".to_owned());
     }
     state.check_placement_support(&s.spec.attached)?;
+    if s.spec.project.needs_format_5() {
+        state.require_format(
+            DataFormat::Turns,
+            "`map.columns`, `flags` and `objective.pattern`",
+        )?;
+    }
     if !prism_types::is_default(&s.spec.attached.offload) || s.spec.attached.verify {
         state.require_named_format("`pools`, `cluster`, `overflow` and `verify`")?;
     }
@@ -218,9 +228,22 @@ struct JobDependencies {
     partial: BTreeSet<JobId>,
     /// Jobs that were selected by name.
     by_name: BTreeSet<JobId>,
+    inputs: Vec<ResolvedInput>,
 }
 
 impl JobDependencies {
+    /// Adds the producers of the job's inputs. They must complete, unless only a sweep's best beam
+    /// is read and `after` lists that sweep with `some:`.
+    fn add_inputs(&mut self, state: &State, spec: &JobSpec) -> Result<(), Rejection> {
+        self.inputs = inputs::resolve(state, spec)?;
+        for (input, resolved) in spec.attached.job_inputs.iter().zip(&self.inputs) {
+            if input.part != InputPart::Best || !self.partial.contains(&resolved.job) {
+                self.needed.insert(resolved.job);
+            }
+        }
+        Ok(())
+    }
+
     fn by_condition(&self) -> [(AfterCondition, &BTreeSet<JobId>); 3] {
         [
             (AfterCondition::Completed, &self.needed),
@@ -263,6 +286,7 @@ impl JobDependencies {
             // The stricter condition applies to a job that is listed twice.
             partial: self.partial.difference(&self.needed).copied().collect(),
             names: named.map(selected).collect(),
+            inputs: self.inputs.clone(),
         }
     }
 }

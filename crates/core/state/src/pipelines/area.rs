@@ -61,7 +61,7 @@ impl Area for Pipelines {
         conflicts.add("pipeline", state.pipelines.runs.len(), first);
     }
 
-    /// An active run continues, and repeats the stages whose outputs the new cluster lacks.
+    /// A backup has no tokens, so an active run starts no further stage. A new run reuses its work.
     fn restore(&self, _: &mut RestoreBuilder, _: &State) -> Result<(), Rejection> {
         Ok(())
     }

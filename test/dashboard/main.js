@@ -6,6 +6,7 @@ import "./pages/submit.js";
 import "./pages/jobs.js";
 import "./pages/logs.js";
 import "./pages/sweeps.js";
+import "./pages/pipelines.js";
 import "./pages/workloads.js";
 import "./pages/stacks.js";
 import "./pages/builds.js";

@@ -13,6 +13,7 @@ mod model_calls;
 mod namespaces;
 mod nodes;
 mod overview;
+mod pipelines;
 mod pools;
 mod route_login;
 mod sandboxes;
@@ -44,6 +45,7 @@ pub(crate) fn routes() -> Router {
         .merge(namespaces::routes())
         .merge(nodes::routes())
         .merge(overview::routes())
+        .merge(pipelines::routes())
         .merge(pools::routes())
         .merge(route_login::routes())
         .merge(sandboxes::routes())

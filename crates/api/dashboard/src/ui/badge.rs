@@ -19,7 +19,9 @@ impl Tone {
     /// Returns the colour for a state of any API resource, so that it is the same on all pages.
     pub(crate) fn of_state(state: &str) -> Self {
         match state.to_ascii_uppercase().as_str() {
-            "AVAILABLE" | "COMPLETE" | "COMPLETED" | "DONE" | "HEALTHY" | "READY" => Self::Good,
+            "AVAILABLE" | "CACHED" | "COMPLETE" | "COMPLETED" | "DONE" | "HEALTHY" | "READY" => {
+                Self::Good
+            }
             "ASSIGNED" | "FETCHING" | "HOOK" | "ROLLING" | "RUNNING" | "STARTING" | "UPDATING" => {
                 Self::Active
             }

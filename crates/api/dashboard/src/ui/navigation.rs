@@ -21,6 +21,7 @@ const GROUPS: &[&[Section]] = &[
     &[
         ("Jobs", "/ui/jobs", Op::JobList),
         ("Sweeps", "/ui/sweeps", Op::SweepList),
+        ("Pipelines", "/ui/pipelines", Op::PipelineList),
         ("Schedules", "/ui/schedules", Op::ScheduleList),
     ],
     &[

@@ -89,7 +89,7 @@ fn state_badge(job: &JobView) -> Badge {
     }
 }
 
-fn progress_cell(counts: &TaskCounts) -> Cell {
+pub(super) fn progress_cell(counts: &TaskCounts) -> Cell {
     let parts = [
         (Tone::Good, counts.completed),
         (Tone::Bad, counts.failed),

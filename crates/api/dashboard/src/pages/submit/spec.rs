@@ -26,12 +26,15 @@ pub(super) fn prepare(form: &mut SpecForm) -> Result<SpecRequest, Problem> {
     // The first of these keys that the file has decides its type. `services` and `include` indicate a
     // Compose file, and come last because a job spec can also have `services`.
     let keys = [
-        "job", "sweep", "sandbox", "workload", "agent", "services", "include",
+        "job", "sweep", "sandbox", "workload", "agent", "pipeline", "services", "include",
     ];
     match keys.into_iter().find(|key| form.has_key(key)) {
         Some("workload") => workload(form),
         Some("agent") => Err(Problem::new(
             "the dashboard cannot start agents; use prismctl agent run",
+        )),
+        Some("pipeline") => Err(Problem::new(
+            "the dashboard cannot start pipelines; use prismctl pipeline submit",
         )),
         Some("services" | "include") => compose::prepare(form),
         _ => match parse_file(SPEC_NAME, form.text.as_bytes())? {

@@ -29,6 +29,7 @@ const TYPED_PYTHON: &[&str] = &[
     "crates/cli/cli/src/verb/doctor/python_sdk.py",
     "crates/core/detect/src/serve.py",
     "crates/node/worker/src/staging/bytecode/compile.py",
+    "examples/digits-pipeline",
     "examples/pool-provider",
     "examples/stack/app",
     "test/e2e/tests/agents/replay/slot_files.py",

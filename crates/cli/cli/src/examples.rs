@@ -42,6 +42,17 @@ pub const ALL: &[Example] = &[
         files: files!("digits": "README.md", "bayes.yaml", "digits.csv.gz", "sweep.yaml", "train.py"),
     },
     Example {
+        name: "digits-pipeline",
+        kind: WorkType::Pipeline,
+        about: "three stages that prepare the digits, sweep and evaluate the best trial",
+        command: "run",
+        run: "pipeline.yaml",
+        prepare: None,
+        files: files!(
+            "digits-pipeline": "README.md", "digits.csv.gz", "evaluate.py", "model.py", "pipeline.yaml", "prepare.py", "train.py"
+        ),
+    },
+    Example {
         name: "hello-job",
         kind: WorkType::Job,
         about: "a minimal job that runs one command eight times",

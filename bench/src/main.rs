@@ -27,6 +27,7 @@ mod leaks;
 mod microvm_start;
 mod model_calls;
 mod node;
+mod pipeline;
 mod placement;
 mod plane;
 mod pools;
@@ -209,6 +210,11 @@ const BENCHES: &[Bench] = &[
         name: "model-calls",
         about: "what the meter adds to a model's first token, compared with LiteLLM's proxy; memory of 1,000 open streams",
         run: model_calls::run,
+    },
+    Bench {
+        name: "pipeline",
+        about: "200 tasks in three stages that pass files, cold and unchanged, compared with Snakemake",
+        run: pipeline::run,
     },
     Bench {
         name: "placement",

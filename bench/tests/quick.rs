@@ -430,3 +430,10 @@ fn model_calls() {
     let metrics = ["direct_p50_ms", "kib_per_stream"];
     check("model-calls", &metrics, &["added_ms", "litellm_added_ms"]);
 }
+
+#[test]
+#[needs(root, iproute2)]
+fn pipeline() {
+    let metrics = ["cold_prism_s", "rerun_prism_s"];
+    check("pipeline", &metrics, &["cold_speedup", "rerun_speedup"]);
+}

@@ -25,6 +25,7 @@ const PAGES: &[(&str, &[&str])] = &[
         "docs/reference/performance.md",
         &[
             include_str!("tables/comparisons.md.in"),
+            include_str!("tables/pipelines.md.in"),
             include_str!("tables/starts.md.in"),
             include_str!("tables/services.md.in"),
             include_str!("tables/scale.md.in"),

@@ -23,6 +23,7 @@ pub const BENCHES: &[&str] = &[
     "e2b-start",
     "beside-xargs",
     "beside-parallel",
+    "pipeline",
     "streams",
     "deploy",
     "volume-backup",

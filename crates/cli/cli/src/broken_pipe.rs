@@ -10,6 +10,7 @@ use crate::exit::Failure;
 use crate::verb::agent::AgentCommand;
 use crate::verb::job::JobCommand;
 use crate::verb::key::KeyCommand;
+use crate::verb::pipeline::PipelineCommand;
 use crate::verb::sandbox::SandboxCommand;
 use crate::verb::sweep::SweepCommand;
 use crate::verb::workload::WorkloadCommand;
@@ -64,9 +65,11 @@ pub fn has_outcome(command: &Command) -> bool {
         | Command::Apply(_)
         | Command::Work(WorkCommand::Wait(_))
         | Command::Job(JobCommand::Wait(_) | JobCommand::Submit(_))
+        | Command::Pipeline(PipelineCommand::Wait { .. })
         | Command::Sweep(SweepCommand::Run(_)) => true,
         Command::Job(_)
         | Command::Sweep(_)
+        | Command::Pipeline(_)
         | Command::Agent(_)
         | Command::Node(_)
         | Command::Workload(_)

@@ -17,7 +17,7 @@ const ABOUT: &str = "Run jobs, services, sandboxes and agents on your own machin
 const LONG_ABOUT: &str = "\
 Run jobs, services, sandboxes and agents on your own machines.
 
-`prismctl run FILE` needs no server: it runs a job or sweep locally, shows progress, prints the result and \
+`prismctl run FILE` needs no server: it runs a job, sweep or pipeline locally, shows progress, prints the result and \
 leaves nothing running. Most other commands use the server of the current context, or the one selected with \
 --api or --context.";
 
@@ -77,7 +77,7 @@ pub struct Cli {
 /// The top-level subcommands.
 #[derive(Subcommand, Debug)]
 pub enum Command {
-    /// Run a job, sweep, script or command and print its result; needs no server
+    /// Run a job, sweep, pipeline, script or command and print its result; needs no server
     Run(Box<verb::run::RunArgs>),
     /// Build and run a directory, and print its URL
     Deploy(Box<verb::deploy::DeployArgs>),
@@ -108,6 +108,9 @@ pub enum Command {
     /// Submit and manage parameter sweeps
     #[command(subcommand)]
     Sweep(verb::sweep::SweepCommand),
+    /// Run several jobs and sweeps as the stages of one file
+    #[command(subcommand)]
+    Pipeline(verb::pipeline::PipelineCommand),
     /// Create sandboxes, run commands in them and copy files
     #[command(subcommand)]
     Sandbox(verb::sandbox::SandboxCommand),
@@ -167,7 +170,7 @@ pub enum Command {
     Top(verb::top::TopArgs),
     /// Print or follow the event log
     Events(verb::events::EventsArgs),
-    /// Explain the state of a job, task, sandbox, workload or node, or an error code
+    /// Explain the state of a job, task, pipeline, sandbox, workload or node, or an error code
     Explain(verb::explain::ExplainArgs),
     /// Check this machine's setup and report missing features
     Doctor(verb::doctor::DoctorArgs),
@@ -215,6 +218,7 @@ impl Command {
             Self::Run(_) => ("job", true, (None, true)),
             Self::Job(c) => ("job", true, c.about()),
             Self::Sweep(c) => ("sweep", true, c.about()),
+            Self::Pipeline(c) => ("pipeline", true, c.about()),
             Self::Sandbox(c) => ("sandbox", true, c.about()),
             Self::Workload(c) => ("workload", true, c.about()),
             Self::Deploy(_) => ("workload", true, (None, true)),
@@ -241,10 +245,8 @@ impl Command {
             ),
             Self::Secret(_) => ("secret", true, (None, false)),
             Self::Node(c) => ("node", true, c.about()),
-            Self::Token(c) => {
-                let ls = matches!(c, verb::token::TokenCommand::Ls(_));
-                ("token", true, (None, !ls))
-            }
+            Self::Token(verb::token::TokenCommand::Ls(_)) => ("token", true, (None, false)),
+            Self::Token(_) => ("token", true, (None, true)),
             Self::Pool(c) => ("pool", true, (None, c.changes())),
             Self::Cluster(c) => (
                 "cluster",
@@ -432,9 +434,17 @@ mod tests {
         "job wait x",
         "job cancel x",
         "job retry x",
+        "job update x --concurrency 4 --time-limit none --priority -1",
+        "sweep update x --time-limit 2h",
         "job pause x",
         "job resume x",
         "sweep run f.yaml",
+        "run pipeline.yaml --dry-run",
+        "pipeline submit pipeline.yaml --new --wait",
+        "pipeline ls --state failed --watch -o csv",
+        "pipeline wait x --time-limit 1h",
+        "pipeline logs x/train --task 3",
+        "pipeline rm x y",
         "sweep ls",
         "sweep get x -o yaml",
         "sweep cancel x",

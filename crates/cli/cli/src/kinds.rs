@@ -24,6 +24,7 @@ pub const fn row(kind: WorkType) -> KindRow {
     let (create, file_key, common_verbs, job_verbs): (Words, _, Words, Words) = match kind {
         WorkType::Job => (&["job", "submit"], Some("job"), ENTER, &[]),
         WorkType::Sweep => (&["sweep", "run"], Some("sweep"), ENTER, JOB),
+        WorkType::Pipeline => (&["pipeline", "submit"], Some("pipeline"), &["logs"], &[]),
         WorkType::Schedule => (&["job", "submit"], None, &["logs"], &[]),
         WorkType::Workload => (
             &["workload", "apply"],

@@ -13,6 +13,7 @@ mod environment;
 mod error_pages;
 mod examples;
 mod exit;
+mod git;
 mod help;
 mod image_build;
 mod impact;
@@ -64,6 +65,7 @@ use settings::Globals;
 pub use settings::{debug_requested, without_empty_variables};
 use verb::job::JobCommand;
 use verb::model::{ModelCommand, PriceCommand};
+use verb::pipeline::{self, PipelineCommand};
 use verb::run::RunAccess;
 use verb::sweep::SweepCommand;
 use work::WorkCommand;
@@ -205,6 +207,9 @@ fn without_server(mut command: Command, out: &CliOutput) -> CliResult {
     if backend::is_remote_only() {
         return Err(settings::no_server(None));
     }
+    if pipeline::local::has_subject(&command) {
+        return run_to_completion(runtime()?, Box::pin(pipeline::local::run(command, out)));
+    }
     if let Command::Calls(args) = &mut command
         && args.work.is_none()
         && let Some((id, name)) = verb::run::latest_job()
@@ -317,6 +322,9 @@ fn targets_local_runs(
     globals: &Globals,
     out: &CliOutput,
 ) -> Result<bool, Failure> {
+    if pipeline::local::overrides_server(command, target, globals, out)? {
+        return Ok(true);
+    }
     let names = match command {
         Command::Job(JobCommand::Retry(_)) => Vec::new(),
         Command::Job(command) => command.names(),
@@ -350,6 +358,7 @@ fn targets_local_runs(
 fn pass_timeout(command: &mut Command, globals: &Globals, out: &CliOutput) {
     match (globals.explicit_timeout(), command) {
         (Some(limit), Command::Job(command)) => command.limit(limit, out),
+        (Some(limit), Command::Pipeline(command)) => command.limit(limit),
         (Some(_), Command::Sandbox(command)) => command.note_timeout(out),
         (Some(limit), Command::Workload(command)) => command.limit(limit, out),
         (Some(limit), Command::Agent(command)) => command.limit(limit),
@@ -366,6 +375,7 @@ fn listed_local_noun(command: &Command) -> Option<&'static str> {
     match command {
         Command::Ls(_) | Command::Job(JobCommand::Ls { .. }) => Some("job"),
         Command::Sweep(SweepCommand::Ls { .. }) => Some("sweep"),
+        Command::Pipeline(PipelineCommand::Ls(_)) => Some("pipeline"),
         Command::Calls(args) if args.work.is_none() => Some("job"),
         _ => None,
     }
@@ -388,7 +398,9 @@ fn with_server(mut command: Command, globals: &Globals, out: &CliOutput) -> CliR
     let listed = listed_local_noun(&command);
     let is_list =
         listed.is_some() || matches!(command, Command::Sweep(SweepCommand::Compare { .. }));
-    let has_local_data = || local_job.is_some() || is_list && verb::run::has_any();
+    let has_local_pipeline = !target.explicit && pipeline::local::has_subject(&command);
+    let has_local_data =
+        || local_job.is_some() || has_local_pipeline || is_list && verb::run::has_any();
     if target.is_implicit_dev() && has_local_data() && !context::is_listening_locally(&target.api) {
         if local_job.is_some() && !matches!(command, Command::Job(JobCommand::Retry(_))) {
             out.note(&format!(
@@ -434,6 +446,7 @@ fn with_server(mut command: Command, globals: &Globals, out: &CliOutput) -> CliR
     {
         verb::run::note_hidden_local_runs(noun, out);
     }
+    is_local |= has_local_pipeline && result.as_ref().is_err_and(pipeline::local::is_unknown_name);
     match read_command_line() {
         // The job ran locally, possibly before the server was started.
         Ok(reparsed) if is_local => without_server(reparsed.command, out),
@@ -468,6 +481,7 @@ async fn run_subcommand(command: Command, server: &Server, out: &CliOutput) -> C
         Command::Work(command) => Box::pin(command.run(server, out)).await,
         Command::Job(command) => verb::job::run(command, server, out).await,
         Command::Sweep(command) => verb::sweep::run(command, server, out).await,
+        Command::Pipeline(command) => Box::pin(pipeline::run(command, server, out)).await,
         Command::Sandbox(command) => verb::sandbox::run(command, server, out).await,
         Command::Workload(command) => verb::workload::run(command, server, out).await,
         Command::Build(args) => Box::pin(verb::build::run(*args, server, out)).await,

@@ -2,6 +2,7 @@
 //! because such a job could complete with a wrong result.
 
 mod bash;
+mod columns;
 mod commands;
 pub mod permissions;
 mod placeholder_clash;
@@ -11,6 +12,21 @@ pub mod system;
 use prism_spec::{
     IsolationSpec, JobSpec, Submission, TASK_DIR, VolumeSpec, Work, has_windows_format,
 };
+
+use crate::exit::Failure;
+use crate::output::CliOutput;
+
+/// Prints the warnings about a job.
+///
+/// # Errors
+/// Fails if the job cannot work as written.
+pub fn check(submission: &Submission, out: &CliOutput) -> Result<(), Failure> {
+    if let Some(why) = system::rejection(&submission.spec) {
+        return Err(Failure::usage(why));
+    }
+    warnings(submission).iter().for_each(|it| out.note(it));
+    Ok(())
+}
 
 /// Variables of other schedulers, each with advice on Prism's equivalent.
 const SCHEDULER_VARIABLES: &[(&str, &str)] = &[
@@ -67,6 +83,7 @@ pub fn warnings(submission: &Submission) -> Vec<String> {
     all.extend(bash::warning(submission));
     all.extend(placeholder_clash::warning(spec));
     all.extend(commands::warning(spec));
+    all.extend(columns::header_warning(spec));
     all
 }
 
@@ -310,7 +327,10 @@ fn check_work(submission: &Submission) -> Vec<String> {
         found.push("the whole command is a comment and runs nothing: in YAML, use `|` to keep line breaks, because `>` joins lines".to_owned());
     }
     let has_list = matches!(spec.work, Work::Map { .. });
-    found.extend(check_input_list(command, has_list, uses("PRISM_MAP_ITEM")));
+    match spec.project.columns.is_empty() {
+        true => found.extend(check_input_list(command, has_list, uses("PRISM_MAP_ITEM"))),
+        false => found.extend(columns::unused_warning(spec, &line, uses)),
+    }
     let is_set = |name: &str| {
         let sets = [
             format!("{name}="),
@@ -323,13 +343,22 @@ fn check_work(submission: &Submission) -> Vec<String> {
     if spec.task_count() > 1 || has_list {
         found.extend(check_placeholder_syntax(&line, is_set));
     }
+    found.extend(check_env_placeholders(spec));
+    found
+}
+
+/// Warns about placeholders in variables. Of all jobs, only a map with columns substitutes them.
+fn check_env_placeholders(spec: &JobSpec) -> Vec<String> {
+    let mut found = Vec::new();
     for word in [
         "{item}",
         "{index}",
         "$PRISM_TASK_INDEX",
         "${PRISM_TASK_INDEX}",
     ] {
-        if let Some((name, _)) = spec.env.iter().find(|(_, text)| text.contains(word)) {
+        if let Some((name, _)) = spec.env.iter().find(|(_, text)| text.contains(word))
+            && (spec.project.columns.is_empty() || word.starts_with('$'))
+        {
             found.push(format!("{word} is not substituted in the variable {name}; read PRISM_TASK_INDEX, or PRISM_MAP_ITEM in a map job"));
         }
     }

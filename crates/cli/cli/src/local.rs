@@ -21,7 +21,7 @@ pub async fn with_node(out: &CliOutput, work: impl AsyncFnOnce(&Server) -> CliRe
     dirs::create_private(&data)
         .map_err(|e| Failure::file(format!("cannot create {}: {e}", data.display())))?;
     let node =
-        crate::verb::run::embedded::start((data.clone(), 0), backend::capacity(&cache), None, out)
+        crate::verb::run::embedded::start((data.clone(), 0), backend::capacity(&cache), &[], out)
             .await?;
     let result = crate::verb::job::interruptible(work(&node.server(out)?)).await;
     node.local.stop().await;
@@ -30,8 +30,12 @@ pub async fn with_node(out: &CliOutput, work: impl AsyncFnOnce(&Server) -> CliRe
     Ok(result?.unwrap_or(crate::exit::Exit::Interrupted))
 }
 
-/// Gives an embedded node the secrets that a job names.
-pub async fn send_secrets(server: &Server, spec: &JobSpec) -> Result<(), Failure> {
+/// Gives an embedded node the namespace and the secrets that a job names.
+pub async fn prepare_node(server: &Server, spec: &JobSpec) -> Result<(), Failure> {
+    if spec.namespace.as_str() != "default" {
+        let create = routes::NamespacePut.at(spec.namespace.as_str());
+        server.request(create).await?;
+    }
     for name in spec.attached.secrets.iter().map(|secret| &secret.name) {
         send_secret(server, name, &spec.namespace).await?;
     }

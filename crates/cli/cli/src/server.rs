@@ -349,7 +349,7 @@ impl Server {
         let list = || format!("prismctl {noun} ls");
         Some(match reason {
             Reason::NotFound | Reason::Conflict if context.has_ls => list(),
-            Reason::WrongState if matches!(noun, "job" | "sweep" | "sandbox") => match &context.subject {
+            Reason::WrongState if matches!(noun, "job" | "sweep" | "pipeline" | "sandbox") => match &context.subject {
                 // A sandbox that has ended no longer holds its name.
                 Some(subject) if noun == "sandbox" => format!("prismctl sandbox get {subject}, or if it has ended: prismctl sandbox ls --all"),
                 Some(subject) => format!("prismctl {noun} get {}", subject.split('.').next().unwrap_or(subject)),

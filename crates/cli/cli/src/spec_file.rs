@@ -13,6 +13,7 @@ use prism_types::{Name, TimeMs, nearest};
 
 use crate::exit::Failure;
 use crate::output::text::quoted;
+use crate::project::ProjectScans;
 use crate::upload_filter::UploadDir;
 use crate::upload_links::UploadLinks;
 use crate::{script_file, volumes};
@@ -26,6 +27,66 @@ const STDIN: &str = "standard input";
 /// Fails if the file is unreadable or invalid. Parse errors give the line and field.
 pub fn document(path: &Path) -> Result<(Document, PathBuf), Failure> {
     read_with(path, parse)
+}
+
+/// The text of a spec file of any kind. A pipe can be read only once, so its kind is found from this.
+#[derive(Debug)]
+pub struct SpecText {
+    /// The path that the user gave.
+    pub path: PathBuf,
+    /// The file's name in messages.
+    pub name: String,
+    /// The file's contents.
+    pub bytes: Vec<u8>,
+    /// The directory that paths in the file are relative to.
+    pub directory: PathBuf,
+}
+
+impl SpecText {
+    /// Reads a file like [`document`], without parsing it.
+    ///
+    /// # Errors
+    /// Fails if the file is unreadable.
+    pub fn read(path: &Path) -> Result<Self, Failure> {
+        let ((name, bytes), directory) =
+            read_with(path, |name, bytes| Ok((name.to_owned(), bytes.to_vec())))?;
+        Ok(Self {
+            path: path.to_owned(),
+            name,
+            bytes,
+            directory,
+        })
+    }
+
+    /// Whether the file defines a pipeline.
+    pub fn is_pipeline(&self) -> bool {
+        // Spares a large job file from being parsed twice. UTF-16 text has zero bytes.
+        let may_have_key =
+            String::from_utf8_lossy(&self.bytes).contains("pipeline") || self.bytes.contains(&0);
+        may_have_key && prism_spec::is_pipeline_file(&self.name, &self.bytes)
+    }
+
+    /// Parses a job or sweep, and reads the files it references.
+    ///
+    /// # Errors
+    /// See [`submission`].
+    pub fn submission(&self) -> Result<Submission, Failure> {
+        let document = parse(&self.name, &self.bytes)?;
+        self.resolve(document, &mut ProjectScans::default())
+    }
+
+    /// Reads the files that a job or stage of this file references.
+    ///
+    /// # Errors
+    /// See [`submission`].
+    pub fn resolve(
+        &self,
+        document: Document,
+        scans: &mut ProjectScans,
+    ) -> Result<Submission, Failure> {
+        let transfer = FileTransfer::InlineIfSmall;
+        resolve_file(document, &self.directory, &self.path, transfer, scans)
+    }
 }
 
 /// Like [`document`], with a parser that takes the file's name and contents.
@@ -86,8 +147,7 @@ fn path_suggestion(path: &Path) -> String {
 /// # Errors
 /// See [`document`]. Also fails if a referenced file is missing, too large or outside the spec's directory.
 pub fn submission(path: &Path) -> Result<Submission, Failure> {
-    let (document, directory) = document(path)?;
-    resolve_file(document, &directory, path, FileTransfer::InlineIfSmall)
+    SpecText::read(path)?.submission()
 }
 
 /// Reads the local inputs of the workload or agent file at `path`, all as trees.
@@ -99,7 +159,8 @@ pub fn workload_inputs(
     directory: &Path,
     path: &Path,
 ) -> Result<Submission, Failure> {
-    resolve_file(Document::Job(inputs), directory, path, FileTransfer::Upload)
+    let (document, scans) = (Document::Job(inputs), &mut ProjectScans::default());
+    resolve_file(document, directory, path, FileTransfer::Upload, scans)
 }
 
 /// How the entries of `files` reach the server.
@@ -114,12 +175,19 @@ fn resolve_file(
     directory: &Path,
     path: &Path,
     transfer: FileTransfer,
+    scans: &mut ProjectScans,
 ) -> Result<Submission, Failure> {
-    let mut submission =
-        resolve(document, (directory, directory), Some(path), transfer).map_err(|e| match e {
-            ResolveError::Spec(e) => Failure::from(e),
-            ResolveError::File(why) => Failure::file(format!("{}: {why}", path.display())),
-        })?;
+    let mut submission = resolve(
+        document,
+        (directory, directory),
+        Some(path),
+        transfer,
+        scans,
+    )
+    .map_err(|e| match e {
+        ResolveError::Spec(e) => Failure::from(e),
+        ResolveError::File(why) => Failure::file(format!("{}: {why}", path.display())),
+    })?;
     if let Some(build) = &mut submission.local.build {
         crate::image_build::spec::locate(build, directory);
         if transfer == FileTransfer::InlineIfSmall {
@@ -152,7 +220,8 @@ fn resolve_inline(
     transfer: FileTransfer,
 ) -> Result<Submission, Failure> {
     // Volume paths on the command line are relative to the working directory, not to the script.
-    resolve(document, (directory, Path::new(".")), None, transfer).map_err(|e| match e {
+    let (directories, scans) = ((directory, Path::new(".")), &mut ProjectScans::default());
+    resolve(document, directories, None, transfer, scans).map_err(|e| match e {
         ResolveError::Spec(e) => Failure::from(e),
         ResolveError::File(why) => Failure::invalid(why),
     })
@@ -189,6 +258,9 @@ pub fn command_for(name: &str, bytes: &[u8]) -> Option<String> {
     let command = match parse_file(name, bytes) {
         Ok(Document::Sandbox(..)) => "sandbox create",
         Ok(_) => return Some(format!("prismctl run {file}")),
+        Err(_) if prism_spec::is_pipeline_file(name, bytes) => {
+            return Some(format!("prismctl run {file}"));
+        }
         Err(_) if prism_spec::parse_workload_file(name, bytes).is_ok() => "workload apply",
         Err(_) if prism_spec::parse_agent_draft(name, bytes).is_ok() => "agent run",
         Err(_) if prism_spec::parse_pool_file(name, bytes).is_ok() => "pool apply",
@@ -213,6 +285,10 @@ fn non_job_advice(name: &str, bytes: &[u8]) -> Option<String> {
         || script_file::has_job_extension(Path::new(name))
         || text.trim().is_empty()
         || text.contains('\0');
+    if prism_spec::is_pipeline_file(name, bytes) {
+        let file = file_argument(name);
+        return Some(format!("prismctl pipeline submit {file}"));
+    }
     if ["workload", "agent"].iter().any(has_key) {
         return command_for(name, bytes);
     }
@@ -229,6 +305,7 @@ fn resolve(
     (directory, volumes): (&Path, &Path),
     spec_path: Option<&Path>,
     transfer: FileTransfer,
+    scans: &mut ProjectScans,
 ) -> Result<Submission, ResolveError> {
     let follow_links = spec_path.is_none();
     if let Document::Sandbox(..) = document {
@@ -270,6 +347,7 @@ fn resolve(
         &large,
         links.into_entries(),
         spec_path,
+        scans,
     )
     .map_err(ResolveError::File)?;
     let needs_mtimes = !dirs.is_empty() || submission.spec.files.len() > 1;

@@ -5,9 +5,9 @@ use std::fs::File;
 use std::os::unix::fs::MetadataExt;
 use std::time::{Duration, SystemTime};
 
-use prism_spec::JobSpec;
 use prism_types::{Bytes, Resources};
 
+use crate::demand::RunDemand;
 use crate::directory::RunDir;
 use crate::units;
 
@@ -17,26 +17,6 @@ pub(crate) const RESERVED_FILE: &str = "memory";
 pub(crate) const NEEDED_FILE: &str = "needs";
 /// Interval between checks for memory released by other runs.
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
-
-/// Peak memory of a run: the total requested by as many of its `remaining` tasks as can run concurrently.
-pub(crate) fn peak_memory(spec: &JobSpec, remaining: u32, machine: &Resources) -> Bytes {
-    let max_tasks = remaining.min(spec.concurrency.unwrap_or(u32::MAX));
-    let per_task = spec.reserves();
-    let concurrent = per_task.times_in(machine, max_tasks.max(1));
-    Bytes(
-        per_task
-            .memory
-            .0
-            .saturating_mul(u64::from(concurrent.max(1))),
-    )
-    .max(largest_task_memory(spec))
-}
-
-/// Memory reserved by the job's largest task.
-fn largest_task_memory(spec: &JobSpec) -> Bytes {
-    let aggregate = spec.aggregate_reserves().unwrap_or(spec.reserves());
-    aggregate.memory.max(spec.reserves().memory)
-}
 
 /// Identifies this machine or container. Others may share the home directory but have their own memory.
 fn host_identity() -> String {
@@ -63,13 +43,13 @@ impl RunDir {
     /// can use. Returns the capacity available to the run. The reservation ends when the run stops.
     pub async fn reserve_share(
         &self,
-        spec: &JobSpec,
+        demand: &RunDemand<'_>,
         machine: Resources,
         report: impl Fn(&str),
     ) -> Resources {
         let mut reported = Vec::new();
         loop {
-            let (free, others) = match self.try_reserve_share(spec, spec.task_count(), &machine) {
+            let (free, others) = match self.try_reserve_share(demand, &machine) {
                 Ok(share) => return share,
                 Err(why) => why,
             };
@@ -77,13 +57,13 @@ impl RunDir {
                 // On failure, later runs may overtake this one.
                 let _ = std::fs::write(
                     self.dir.join(NEEDED_FILE),
-                    format!("{} {}", largest_task_memory(spec).0, host_identity()),
+                    format!("{} {}", demand.largest_task_memory().0, host_identity()),
                 );
             }
             if std::mem::replace(&mut reported, others.clone()) != others {
                 report(&format!(
                     "waiting for memory: a task requests {}, and other runs leave {} of this machine's memory ({})",
-                    units::size(largest_task_memory(spec).0),
+                    units::size(demand.largest_task_memory().0),
                     units::size(free.0),
                     others.join(", "),
                 ));
@@ -95,8 +75,7 @@ impl RunDir {
     /// Tries once to reserve memory. On failure, returns the free memory and the names of the blocking runs.
     pub(crate) fn try_reserve_share(
         &self,
-        spec: &JobSpec,
-        remaining: u32,
+        demand: &RunDemand<'_>,
         machine: &Resources,
     ) -> Result<Resources, (Bytes, Vec<String>)> {
         // Serialize concurrent reservations. If locking fails, proceed without coordination.
@@ -122,7 +101,7 @@ impl RunDir {
         });
         let reserved = set_aside.fold(reserved_since(None), u64::max);
         let free = Bytes(machine.memory.0.saturating_sub(reserved));
-        if free < largest_task_memory(spec) && reserved > 0 {
+        if free < demand.largest_task_memory() && reserved > 0 {
             let blockers = others
                 .iter()
                 .filter(|other| other.reserved > 0 || is_ahead(other));
@@ -130,15 +109,12 @@ impl RunDir {
         }
         // The file exists only if this run had to wait.
         let _ = std::fs::remove_file(self.dir.join(NEEDED_FILE));
-        let share = peak_memory(
-            spec,
-            remaining,
-            &Resources {
+        let share = demand
+            .peak_memory(&Resources {
                 memory: free,
                 ..*machine
-            },
-        )
-        .min(free);
+            })
+            .min(free);
         let _ = std::fs::write(self.dir.join(RESERVED_FILE), format!("{} {host}", share.0));
         Ok(Resources {
             memory: free,
@@ -180,6 +156,9 @@ impl RunDir {
             })
             .filter(|other| other.dir != self.dir && other.is_running())
             .filter(|other| other.job().is_none_or(|(id, _)| Some(&*id) != parent_job))
+            .filter(|other| {
+                !(other.is_pipeline() && parent_job.is_some_and(|id| other.has_earlier_job(id)))
+            })
             .map(|other| ConcurrentRun {
                 name: other
                     .job()
@@ -196,7 +175,15 @@ impl RunDir {
 
 #[cfg(test)]
 mod tests {
+    use prism_spec::JobSpec;
+
     use super::*;
+
+    fn tasks(spec: &JobSpec, left: u32) -> RunDemand<'_> {
+        let mut demand = RunDemand::of_job(spec);
+        demand.set_tasks_left(|_| Some(left));
+        demand
+    }
 
     fn spec(text: &str) -> JobSpec {
         let document = prism_spec::parse_file("a.yaml", text.as_bytes()).unwrap();
@@ -220,8 +207,7 @@ mod tests {
 
     #[test]
     fn a_run_reserves_memory_for_its_concurrent_tasks() {
-        let peak_mib =
-            |text: &str| peak_memory(&spec(text), spec(text).task_count(), &machine()).0 >> 20;
+        let peak_mib = |text: &str| RunDemand::of_job(&spec(text)).peak_memory(&machine()).0 >> 20;
         assert_eq!(peak_mib("job: a\ncommand: [x]\narray: 9\n"), 512);
         assert_eq!(
             peak_mib("job: a\ncommand: [x]\narray: 9\nconcurrency: 1\n"),
@@ -239,10 +225,22 @@ mod tests {
         let (first, _first) = locked(root.path(), "aaaa");
         let (second, _second) = locked(root.path(), "bbbb");
         let list = spec("job: a\ncommand: [x]\nresources: {memory: 400Mi}\narray: 4\n");
-        first.try_reserve_share(&list, 4, &machine()).unwrap();
-        assert!(second.try_reserve_share(&list, 4, &machine()).is_err());
-        first.try_reserve_share(&list, 1, &machine()).unwrap();
-        assert!(second.try_reserve_share(&list, 4, &machine()).is_ok());
+        first
+            .try_reserve_share(&tasks(&list, 4), &machine())
+            .unwrap();
+        assert!(
+            second
+                .try_reserve_share(&tasks(&list, 4), &machine())
+                .is_err()
+        );
+        first
+            .try_reserve_share(&tasks(&list, 1), &machine())
+            .unwrap();
+        assert!(
+            second
+                .try_reserve_share(&tasks(&list, 4), &machine())
+                .is_ok()
+        );
         assert_eq!(
             second.recorded_bytes(RESERVED_FILE, &host_identity()),
             400 << 20,
@@ -267,10 +265,10 @@ mod tests {
         };
         first
             .0
-            .try_reserve_share(&job_with_mib(400), 1, &machine())
+            .try_reserve_share(&tasks(&job_with_mib(400), 1), &machine())
             .unwrap();
         let waited = futures::FutureExt::now_or_never(large.0.reserve_share(
-            &job_with_mib(700),
+            &tasks(&job_with_mib(700), 1),
             machine(),
             |_| (),
         ));
@@ -278,19 +276,19 @@ mod tests {
         assert!(
             small
                 .0
-                .try_reserve_share(&job_with_mib(200), 1, &machine())
+                .try_reserve_share(&tasks(&job_with_mib(200), 1), &machine())
                 .is_ok()
         );
         assert!(
             late.0
-                .try_reserve_share(&job_with_mib(200), 1, &machine())
+                .try_reserve_share(&tasks(&job_with_mib(200), 1), &machine())
                 .is_err()
         );
         first.1.unlock().unwrap();
         assert!(
             large
                 .0
-                .try_reserve_share(&job_with_mib(700), 1, &machine())
+                .try_reserve_share(&tasks(&job_with_mib(700), 1), &machine())
                 .is_ok()
         );
     }
@@ -303,13 +301,25 @@ mod tests {
         let large = spec("job: a\ncommand: [x]\nresources: {memory: 600Mi}\narray: 2\n");
         let small = spec("job: a\ncommand: [x]\n");
         assert_eq!(
-            first.try_reserve_share(&large, 2, &machine()).unwrap(),
+            first
+                .try_reserve_share(&tasks(&large, 2), &machine())
+                .unwrap(),
             machine()
         );
-        let remaining = second.try_reserve_share(&small, 1, &machine()).unwrap();
+        let remaining = second
+            .try_reserve_share(&tasks(&small, 1), &machine())
+            .unwrap();
         assert_eq!(remaining.memory, Bytes::mib(400));
-        assert!(second.try_reserve_share(&large, 2, &machine()).is_err());
+        assert!(
+            second
+                .try_reserve_share(&tasks(&large, 2), &machine())
+                .is_err()
+        );
         drop(lock);
-        assert!(second.try_reserve_share(&large, 2, &machine()).is_ok());
+        assert!(
+            second
+                .try_reserve_share(&tasks(&large, 2), &machine())
+                .is_ok()
+        );
     }
 }

@@ -104,13 +104,16 @@ impl RunDir {
         is_filter: bool,
         out: &impl RunObserver,
     ) -> Result<RunClaim, LocalError> {
+        // A pipeline's cache is in this directory, so a spare one would lose it.
+        let has_spares = !self.is_pipeline();
         let Some(running) = self.mark_running()? else {
-            return match new || is_filter {
+            return match has_spares && (new || is_filter) {
                 true => self.claim_spare(Vec::new()),
                 false => Err(self.already_running()),
             };
         };
-        if self.sweep().is_none() && (new || !self.has_resumable_work()) && self.is_full() {
+        let may_move = || has_spares && (new || !self.has_resumable_work());
+        if self.sweep().is_none() && may_move() && self.is_full() {
             return self.claim_spare(vec![running]);
         }
         let mut polls = 0;
@@ -123,14 +126,20 @@ impl RunDir {
                 });
             }
             polls += 1;
-            if polls > 1 && (new || !self.has_resumable_work()) {
+            if polls > 1 && may_move() {
                 return self.claim_spare(vec![running]);
             }
             if polls == 2 {
                 let pid = self
                     .holder()
                     .map_or(String::new(), |pid| format!(" (pid {pid})"));
-                out.note(&format!("waiting for a command that is reading the previous run{pid}; use --new to start a separate run"));
+                let advice = match has_spares {
+                    true => "; use --new to start a separate run",
+                    false => "",
+                };
+                out.note(&format!(
+                    "waiting for a command that is reading the previous run{pid}{advice}"
+                ));
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }

@@ -14,6 +14,7 @@ use serde_json::Value;
 use crate::LocalError;
 use crate::backend;
 use crate::dirs;
+use crate::pipeline::is_run;
 
 /// The directory of one run.
 #[derive(Clone, Debug)]
@@ -78,11 +79,20 @@ impl RunDir {
         since.as_millis().try_into().ok().map(TimeMs)
     }
 
-    /// The cached view of the earlier job with this ID, or else of the latest job.
+    /// The cached view of the earlier job with this ID, of the stage with this name, or else of the latest job.
     pub fn view_of(&self, job: &str) -> Option<Value> {
         match self.has_earlier_job(job) {
             true => read_view(&self.dir.join(EARLIER_DIR).join(job)),
+            false if self.is_pipeline() => self.stage_view(job),
             false => self.view(),
+        }
+    }
+
+    /// The ID of the job that this name selects in this directory.
+    pub fn job_id(&self, name: &str) -> Option<String> {
+        match self.is_pipeline() {
+            true => Some(self.view_of(name)?["id"].as_str()?.to_owned()),
+            false => Some(self.job()?.0),
         }
     }
 
@@ -94,7 +104,19 @@ impl RunDir {
             Some(earlier) => self.dir.join(EARLIER_DIR).join(earlier),
             None => self.dir.join("view.json"),
         };
-        let _ = AtomicWrite::new(&path)
+        self.write_view(&path, view);
+    }
+
+    /// Caches the view of a job that a pipeline's stage ran.
+    pub fn save_stage_view(&self, view: &Value) {
+        let earlier = self.dir.join(EARLIER_DIR);
+        if let (Some(id), Ok(())) = (view["id"].as_str(), std::fs::create_dir_all(&earlier)) {
+            self.write_view(&earlier.join(id), view);
+        }
+    }
+
+    fn write_view(&self, path: &Path, view: &Value) {
+        let _ = AtomicWrite::new(path)
             .via(self.dir.join("view.part"))
             .mode(0o666)
             .durability(Durability::None)
@@ -103,16 +125,19 @@ impl RunDir {
 
     /// The cached views of earlier jobs. The same content can be run many times.
     pub fn earlier_views(&self) -> Vec<Value> {
+        self.saved_views().filter(|view| !is_run(view)).collect()
+    }
+
+    /// The cached views of earlier jobs and of earlier runs of a pipeline.
+    pub(crate) fn saved_views(&self) -> impl Iterator<Item = Value> {
         let entries = std::fs::read_dir(self.dir.join(EARLIER_DIR));
         let entries = entries.into_iter().flatten().flatten();
-        entries
-            .filter_map(|entry| read_view(&entry.path()))
-            .collect()
+        entries.filter_map(|entry| read_view(&entry.path()))
     }
 
     /// Whether `id` is an earlier job of this directory, as opposed to the latest.
     pub fn has_earlier_job(&self, id: &str) -> bool {
-        let is_id = id.bytes().all(|b| b.is_ascii_alphanumeric());
+        let is_id = !id.is_empty() && id.bytes().all(|b| b.is_ascii_alphanumeric());
         is_id && self.dir.join(EARLIER_DIR).join(id).exists()
     }
 
@@ -127,7 +152,7 @@ impl RunDir {
         prism_fs::is_locked(&self.dir.join(name))
     }
 
-    /// Id and name of the last job that ran here.
+    /// ID and name of the last job that ran here, or of a pipeline's last run.
     pub fn job(&self) -> Option<(String, String)> {
         let text = std::fs::read_to_string(self.dir.join("job")).ok()?;
         let (id, name) = text.trim_end().split_once(' ')?;
@@ -152,11 +177,17 @@ impl RunDir {
         if self.has_earlier_job(id) {
             return std::fs::remove_file(earlier.join(id));
         }
-        let views = self.earlier_views();
+        let is_pipeline = self.is_pipeline();
+        let views = Vec::from_iter(self.saved_views().filter(|it| is_run(it) == is_pipeline));
         let jobs = views
             .iter()
             .filter_map(|view| view["id"].as_str().zip(view["name"].as_str()));
         let Some((previous, name)) = jobs.max() else {
+            // The jobs of a pipeline outlive its last run.
+            let files = ["job", "view.json", "unfinished"].map(|name| self.dir.join(name));
+            for file in files.iter().filter(|_| is_pipeline) {
+                prism_fs::if_found(std::fs::remove_file(file))?;
+            }
             return Ok(());
         };
         std::fs::rename(earlier.join(previous), self.dir.join("view.json"))?;
@@ -263,9 +294,14 @@ impl RunDir {
             None => (pid, ""),
         };
         let text = format!("this file is already running{place}; nothing was started");
-        LocalError::failed(Fault::DataInUse, text).next(format!(
-            "follow it with `prismctl job logs {job} --follow`{there}, or stop it with Ctrl-C in its terminal; --new starts another run"
-        ))
+        LocalError::failed(Fault::DataInUse, text).next(match self.is_pipeline() {
+            true => format!(
+                "follow it with `prismctl pipeline wait {job}`{there}, or stop it with Ctrl-C in its terminal"
+            ),
+            false => format!(
+                "follow it with `prismctl job logs {job} --follow`{there}, or stop it with Ctrl-C in its terminal; --new starts another run"
+            ),
+        })
     }
 
     /// Like [`RunDir::lock`], but returns `None` if another process holds the lock.

@@ -20,7 +20,7 @@ impl RunDir {
         Self::all().into_iter().filter(Self::is_in_namespace)
     }
 
-    fn is_in_namespace(&self) -> bool {
+    pub(crate) fn is_in_namespace(&self) -> bool {
         let is_in = |namespace: &Name| {
             self.view()
                 .is_none_or(|view| view["namespace"] == namespace.as_str())
@@ -33,14 +33,17 @@ impl RunDir {
         let all = Self::all_of_job(job);
         // A sweep that is extended counts as new.
         let sweep = all.first().filter(|last| last.sweep().is_some()).cloned();
-        sweep.or_else(|| all.into_iter().max_by_key(Self::job))
+        sweep.or_else(|| all.into_iter().max_by_key(|run_dir| run_dir.job_id(job)))
     }
 
     /// Finds the directories of all jobs with this name or ID, most recently run first.
     pub fn all_of_job(job: &str) -> Vec<Self> {
         let matching = Self::all().into_iter().filter_map(|run_dir| {
             let (id, name) = match run_dir.has_earlier_job(job) {
+                true if run_dir.has_earlier_run(job) => return None,
                 true => (job.to_owned(), String::new()),
+                false if run_dir.has_stage(job) => (String::new(), job.to_owned()),
+                false if run_dir.is_pipeline() => return None,
                 false => run_dir.job()?,
             };
             // A failed run resumes under its original ID, so IDs do not show which job ran last.

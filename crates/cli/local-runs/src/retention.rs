@@ -66,6 +66,11 @@ impl RunDir {
             && cached_size(&self.dir) > RETAINED_BYTES_MAX / 16
     }
 
+    /// Whether this directory alone exceeded the limit of all finished runs when it was last measured.
+    pub(crate) fn is_over_limit(&self) -> bool {
+        cached_size(&self.dir) > RETAINED_BYTES_MAX
+    }
+
     /// Whether an interrupted run is unlikely to be resumed, because a newer run has its name.
     fn is_abandoned(&self, newest: &BTreeMap<String, String>) -> bool {
         let is_superseded = self

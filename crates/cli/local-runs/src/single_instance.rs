@@ -10,7 +10,7 @@ use crate::LocalError;
 use crate::backend;
 use crate::directory::RunDir;
 
-/// File that holds a run's ticket number and the name of its queue.
+/// File with a line for each queue that a run has joined: its ticket number and the queue's name.
 pub(crate) const TICKET_FILE: &str = "ticket";
 /// Interval between checks for earlier runs finishing.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -18,8 +18,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// A run's position in the queue for its name. A run without `single_instance` has no predecessors.
 #[derive(Debug, Default)]
 pub struct RunTicket {
-    queue: String,
-    ahead: Vec<(u64, RunDir)>,
+    /// The earlier runs, each with its queue and number.
+    ahead: Vec<(String, u64, RunDir)>,
     /// Held until the job has an ID. Fencing tokens derive from IDs and must follow queue order.
     queue_lock: Option<File>,
 }
@@ -28,8 +28,8 @@ impl RunTicket {
     /// Whether all earlier runs have finished.
     pub fn is_first(&mut self) -> bool {
         // A killed run's tasks continue until their lease expires. A restarted run gets a later number.
-        self.ahead.retain(|(number, other)| {
-            other.ticket_number(&self.queue) == Some(*number)
+        self.ahead.retain(|(queue, number, other)| {
+            other.ticket_number(queue) == Some(*number)
                 && (other.is_running() || backend::has_running_work(&other.data()))
         });
         self.ahead.is_empty()
@@ -53,29 +53,38 @@ impl RunTicket {
 }
 
 impl RunDir {
-    /// Joins the end of the queue for the job's name, if the job sets `single_instance`.
+    /// Joins the end of the queue for the name of each job that sets `single_instance`. A pipeline
+    /// joins all its queues at once, so that two pipelines cannot wait for each other.
     ///
     /// # Errors
     /// Fails if the ticket cannot be written.
-    pub fn enqueue(&self, spec: &JobSpec) -> Result<RunTicket, LocalError> {
-        if !spec.single_instance {
+    pub fn enqueue<'a>(
+        &self,
+        specs: impl Iterator<Item = &'a JobSpec>,
+    ) -> Result<RunTicket, LocalError> {
+        let single = specs.filter(|spec| spec.single_instance);
+        let queues = Vec::from_iter(single.map(|spec| format!("{}/{}", spec.namespace, spec.name)));
+        if queues.is_empty() {
             return Ok(RunTicket::default());
         }
         let fail = |e| self.fail("mark", &e);
         let queue_lock = File::create(self.root.join("ticket.lock")).map_err(fail)?;
         queue_lock.lock().map_err(fail)?;
-        let queue = format!("{}/{}", spec.namespace, spec.name);
-        let others = Self::all()
-            .into_iter()
-            .filter(|run_dir| run_dir.dir != self.dir);
-        let ahead: Vec<(u64, Self)> = others
-            .filter_map(|run_dir| Some((run_dir.ticket_number(&queue)?, run_dir)))
-            .collect();
-        let next_number = ahead.iter().map(|(number, _)| number + 1).max();
-        let text = format!("{} {queue}", next_number.unwrap_or(0));
-        std::fs::write(self.dir.join(TICKET_FILE), text).map_err(fail)?;
+        let mut others = Self::all();
+        others.retain(|run_dir| run_dir.dir != self.dir);
+        let (mut ahead, mut lines) = (Vec::new(), Vec::new());
+        for queue in queues {
+            let mut next_number = 0;
+            for other in &others {
+                if let Some(number) = other.ticket_number(&queue) {
+                    next_number = next_number.max(number + 1);
+                    ahead.push((queue.clone(), number, other.clone()));
+                }
+            }
+            lines.push(format!("{next_number} {queue}"));
+        }
+        std::fs::write(self.dir.join(TICKET_FILE), lines.join("\n")).map_err(fail)?;
         Ok(RunTicket {
-            queue,
             ahead,
             queue_lock: Some(queue_lock),
         })
@@ -83,7 +92,7 @@ impl RunDir {
 
     fn ticket_number(&self, queue: &str) -> Option<u64> {
         let text = std::fs::read_to_string(self.dir.join(TICKET_FILE)).ok()?;
-        let (number, ticket_queue) = text.split_once(' ')?;
-        number.parse().ok().filter(|_| ticket_queue == queue)
+        let mut tickets = text.lines().filter_map(|line| line.split_once(' '));
+        tickets.find(|(_, name)| *name == queue)?.0.parse().ok()
     }
 }

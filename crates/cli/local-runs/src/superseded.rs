@@ -115,6 +115,8 @@ pub fn known_runs(file: &JobSpec) -> Vec<JobView> {
     let server_view = server_run_path(file).and_then(|path| crate::directory::read_view(&path));
     views
         .chain(server_view)
+        // A pipeline's directory also has the jobs of its other stages.
+        .filter(|view| view["name"] == file.name.as_str())
         .filter_map(|view| typed(&view).ok())
         .collect()
 }

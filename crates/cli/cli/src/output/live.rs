@@ -101,6 +101,15 @@ impl LiveProgress {
         }
     }
 
+    /// Displays these lines on a terminal, instead of a bar. They must be escaped.
+    pub fn show_lines(&mut self, lines: &[String]) {
+        let fit = |line: &String| match text::fit(line, columns().saturating_sub(1)) {
+            line if utf8() => line,
+            line => ascii(&line),
+        };
+        self.redraw(&Vec::from_iter(lines.iter().map(fit)));
+    }
+
     /// Erases the progress display, so that other text can follow.
     pub fn clear(&mut self) {
         if self.lines > 0 {

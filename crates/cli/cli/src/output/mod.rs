@@ -355,7 +355,7 @@ pub fn columns() -> usize {
 /// The colour escape for a cell that holds a state, so that states stand out.
 fn state_colour(cell: &str) -> Option<&'static str> {
     match cell {
-        "HEALTHY" | "COMPLETED" | "ok" => Some("\x1b[32m"),
+        "HEALTHY" | "COMPLETED" | "CACHED" | "ok" => Some("\x1b[32m"),
         "RUNNING" | "ASSIGNED" | "UPDATING" | "STARTING" => Some("\x1b[36m"),
         "SUSPECT"
         | "DEGRADED"

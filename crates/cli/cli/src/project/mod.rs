@@ -21,6 +21,8 @@ use std::sync::Arc;
 
 use prism_spec::{JobSpec, Manifest, ManifestEntry, Submission, TASK_DIR};
 
+pub use scan::ProjectScans;
+
 const PARAMS_CONFLICT: &str = "project: each beam's parameters are written to params.json, which would replace your file: rename it, or add it to .prismignore";
 
 /// Prints a line to stderr, replacing control characters.
@@ -93,6 +95,7 @@ pub fn read(
     files: &[String],
     links: Vec<ManifestEntry>,
     job_file: Option<&Path>,
+    scans: &mut ProjectScans,
 ) -> Result<(), String> {
     let resolve_dir = |name: &String| {
         directory
@@ -120,7 +123,7 @@ pub fn read(
         add_tree(submission, directory, manifest, TASK_DIR);
     }
     root.map_or(Ok(()), |root| {
-        add_project(submission, root, directory, job_file)
+        add_project(submission, root, directory, job_file, scans)
     })
 }
 
@@ -129,6 +132,7 @@ fn add_project(
     root: std::path::PathBuf,
     directory: &Path,
     job_file: Option<&Path>,
+    scans: &mut ProjectScans,
 ) -> Result<(), String> {
     reject_moved_script(&submission.spec, directory, &root)?;
     let spec = &submission.spec;
@@ -165,7 +169,9 @@ fn add_project(
             .iter()
             .flat_map(|path| outputs::dir_skeleton(&root, path)),
     );
-    let mut manifest = scan::project(&root, skipped, added).map_err(|e| format!("project: {e}"))?;
+    let mut manifest = scans
+        .project(&root, skipped, added)
+        .map_err(|e| format!("project: {e}"))?;
     if spec.sweep().is_some()
         && manifest
             .entries

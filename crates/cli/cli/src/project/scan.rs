@@ -1,6 +1,7 @@
 //! Builds the manifest of a directory. Digests in large directories are cached by inode and ctime.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::fs::{self, Metadata};
 use std::io;
 use std::os::unix::fs::MetadataExt;
@@ -219,14 +220,35 @@ pub(super) fn sources(root: &Path) -> io::Result<Manifest> {
     manifest(root, found)
 }
 
-/// Builds the manifest of a project, honouring `.gitignore` and `.prismignore`. Omits `skipped`.
-/// Entries in `added` replace those on disk.
-pub(super) fn project(
-    root: &Path,
-    mut skipped: Vec<PathBuf>,
-    added: Vec<ManifestEntry>,
-) -> io::Result<Manifest> {
-    skipped.extend(added.iter().map(|entry| root.join(&entry.path)));
+/// The projects that have been scanned for one file, by root and skipped paths. A pipeline's stages
+/// usually share one.
+#[derive(Debug, Default)]
+pub struct ProjectScans(BTreeMap<(PathBuf, Vec<PathBuf>), Manifest>);
+
+impl ProjectScans {
+    /// Builds the manifest of a project, honouring `.gitignore` and `.prismignore`. Omits `skipped`.
+    /// Entries in `added` replace those on disk.
+    pub(super) fn project(
+        &mut self,
+        root: &Path,
+        mut skipped: Vec<PathBuf>,
+        added: Vec<ManifestEntry>,
+    ) -> io::Result<Manifest> {
+        skipped.extend(added.iter().map(|entry| root.join(&entry.path)));
+        // Most mount points do not exist here, and must not make the stages' scans differ.
+        skipped.retain(|path| path.symlink_metadata().is_ok());
+        let mut manifest = match self.0.entry((root.to_owned(), skipped.clone())) {
+            Entry::Occupied(scanned) => scanned.get().clone(),
+            Entry::Vacant(unscanned) => unscanned.insert(project(root, skipped)?).clone(),
+        };
+        manifest.entries.extend(added);
+        manifest.entries.sort_by(|a, b| a.path.cmp(&b.path));
+        manifest.entries.dedup_by(|a, b| a.path == b.path);
+        Ok(manifest)
+    }
+}
+
+fn project(root: &Path, skipped: Vec<PathBuf>) -> io::Result<Manifest> {
     let mut found = unignored(root, skipped)?;
     // Add only known generated modules. A file such as `local_settings.py` is ignored because it holds passwords.
     add_built_modules(root, &mut found, |name| {
@@ -262,9 +284,6 @@ pub(super) fn project(
         }
     }
     outside.inspect(|text| note(text));
-    manifest.entries.extend(added);
-    manifest.entries.sort_by(|a, b| a.path.cmp(&b.path));
-    manifest.entries.dedup_by(|a, b| a.path == b.path);
     Ok(manifest)
 }
 

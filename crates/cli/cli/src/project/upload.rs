@@ -1,16 +1,19 @@
 //! Uploads the files of a submission that the server does not have yet.
 
-use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::Read;
 use std::os::unix::fs::FileExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use futures::future::try_join_all;
 use parking_lot::Mutex;
 use prism_api::{ContentsOffer, MissingContent, routes};
-use prism_spec::{BATCH_BYTES, ContentRange, Manifest, ManifestEntry, Submission, VolumeSpec};
+use prism_spec::{
+    BATCH_BYTES, BuildSpec, ContentRange, Manifest, ManifestEntry, Submission, VolumeSpec,
+};
 use prism_types::{FailureCause, Right};
 use serde_json::Value;
 
@@ -72,24 +75,64 @@ pub async fn body(server: &Server, submission: &Submission) -> Result<Value, Fai
 /// # Errors
 /// See [`body`].
 pub async fn inputs(server: &Server, submission: &mut Submission) -> Result<(), Failure> {
-    if let Some(build) = submission.local.build.take() {
-        let image =
-            crate::image_build::spec::run(&build, submission.spec.namespace.clone(), server)
-                .await?;
-        submission.spec.image = prism_spec::ImageRef::Named(image);
+    SharedUploads::default().add(server, submission).await
+}
+
+/// The builds, scans and uploads that are done, so that a pipeline's stages do not repeat them.
+#[derive(Default)]
+pub struct SharedUploads {
+    /// Each build with its pinned image.
+    images: Vec<(BuildSpec, String)>,
+    /// Manifests by directory, use of `python -O` and emptied directories.
+    environments: BTreeMap<(String, bool, Vec<PathBuf>), Manifest>,
+    /// The environments that have been checked for use as mounts.
+    mounted: BTreeSet<String>,
+    sent: Vec<Arc<Manifest>>,
+}
+
+impl SharedUploads {
+    /// Like [`inputs`], for one of several submissions in the same namespace.
+    ///
+    /// # Errors
+    /// See [`body`].
+    pub async fn add(
+        &mut self,
+        server: &Server,
+        submission: &mut Submission,
+    ) -> Result<(), Failure> {
+        if let Some(build) = submission.local.build.take() {
+            let image = match self.images.iter().find(|(known, _)| *known == *build) {
+                Some((_, image)) => image.clone(),
+                None => {
+                    let namespace = submission.spec.namespace.clone();
+                    let image = crate::image_build::spec::run(&build, namespace, server).await?;
+                    self.images.push((*build, image.clone()));
+                    image
+                }
+            };
+            submission.spec.image = prism_spec::ImageRef::Named(image);
+        }
+        let can_mount = !submission.spec.isolation.is_isolated()
+            || !submission.local.environments.is_empty()
+                && !crate::offload_args::may_leave(&submission.spec)
+                && can_mount_local_dirs(server).await == Some(true);
+        match can_mount {
+            true => self.mount_environments(submission),
+            false => self.scan_environments(submission)?,
+        }
+        let namespace = submission.spec.namespace.as_str();
+        for (root, manifest) in &submission.local.uploads {
+            if !self.sent.contains(manifest) {
+                send(server, namespace, root, manifest, &submission.blobs).await?;
+                self.sent.push(Arc::clone(manifest));
+            }
+        }
+        Ok(())
     }
-    let can_mount = !submission.spec.isolation.is_isolated()
-        || !submission.local.environments.is_empty()
-            && !crate::offload_args::may_leave(&submission.spec)
-            && can_mount_local_dirs(server).await == Some(true);
-    let is_optimised = bytecode::is_optimised(&submission.spec);
-    let hidden = match can_mount {
-        true => Vec::new(),
-        false => base_packages::hidden(submission),
-    };
-    for dir in std::mem::take(&mut submission.local.environments) {
-        if can_mount {
-            if submission.spec.isolation.is_isolated() {
+
+    fn mount_environments(&mut self, submission: &mut Submission) {
+        for dir in std::mem::take(&mut submission.local.environments) {
+            if submission.spec.isolation.is_isolated() && self.mounted.insert(dir.clone()) {
                 bytecode::warn_if_missing(Path::new(&dir));
             }
             submission.spec.volumes.push(VolumeSpec {
@@ -97,23 +140,29 @@ pub async fn inputs(server: &Server, submission: &mut Submission) -> Result<(), 
                 at: dir,
                 read_only: true,
             });
-        } else {
-            let manifest = scan::environment(Path::new(&dir), is_optimised, &hidden)
-                .map_err(|e| Failure::file(format!("cannot read the environment {dir}: {e}")))?;
-            add_tree(submission, Path::new(&dir), manifest, &dir);
         }
     }
-    for (root, manifest) in &submission.local.uploads {
-        send(
-            server,
-            submission.spec.namespace.as_str(),
-            root,
-            manifest,
-            &submission.blobs,
-        )
-        .await?;
+
+    fn scan_environments(&mut self, submission: &mut Submission) -> Result<(), Failure> {
+        let is_optimised = bytecode::is_optimised(&submission.spec);
+        let hidden = base_packages::hidden(submission);
+        for dir in std::mem::take(&mut submission.local.environments) {
+            let manifest =
+                match self
+                    .environments
+                    .entry((dir.clone(), is_optimised, hidden.clone()))
+                {
+                    Entry::Occupied(scanned) => scanned.into_mut(),
+                    Entry::Vacant(unscanned) => unscanned.insert(
+                        scan::environment(Path::new(&dir), is_optimised, &hidden).map_err(|e| {
+                            Failure::file(format!("cannot read the environment {dir}: {e}"))
+                        })?,
+                    ),
+                };
+            add_tree(submission, Path::new(&dir), manifest.clone(), &dir);
+        }
+        Ok(())
     }
-    Ok(())
 }
 
 async fn missing(

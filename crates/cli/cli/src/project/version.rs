@@ -8,8 +8,10 @@ use prism_spec::{JobSpec, Manifest, ManifestEntry, Submission};
 fn is_run_config(root: &Path, file: &ManifestEntry) -> bool {
     let has_suffix = |suffixes: &[&str]| suffixes.iter().any(|suffix| file.path.ends_with(suffix));
     let is_job = || {
-        std::fs::read(root.join(&file.path))
-            .is_ok_and(|text| prism_spec::parse_file(&file.path, &text).is_ok())
+        std::fs::read(root.join(&file.path)).is_ok_and(|text| {
+            prism_spec::parse_file(&file.path, &text).is_ok()
+                || prism_spec::parse_pipeline_file(&file.path, &text).is_ok()
+        })
     };
     has_suffix(&[".gitignore", ".prismignore"])
         || has_suffix(&[".yaml", ".yml", ".toml"]) && (1..64 << 10).contains(&file.size) && is_job()

@@ -138,6 +138,8 @@ fn table() -> Table {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::spec_file::SpecText;
+    use crate::verb::pipeline::PreparedPipeline;
 
     #[test]
     fn written_examples_are_valid_submissions() {
@@ -148,8 +150,13 @@ mod tests {
         {
             write(example, parent.path()).unwrap();
             let file = parent.path().join(example.name).join(example.run);
-            let submission = crate::spec_file::submission(&file);
-            submission.unwrap_or_else(|e| panic!("{}: {e}", example.name));
+            let text = SpecText::read(&file).unwrap();
+            let out = CliOutput::stdio(crate::output::Format::Table, false);
+            let read = match text.is_pipeline() {
+                true => PreparedPipeline::read(&text, |_, _| Ok(()), &out).map(drop),
+                false => text.submission().map(drop),
+            };
+            read.unwrap_or_else(|e| panic!("{}: {e}", example.name));
         }
     }
 

@@ -13,16 +13,19 @@ use crate::missing_files::Origin;
 use crate::output::{CliOutput, Column, Format, Table, human, text};
 use crate::server::{Server, typed};
 
-/// Explain the state of a job, task, sandbox, workload or node, or an error code.
+const PIPELINE_PREFIX: &str = "pipeline/";
+
+/// Explain the state of a job, task, pipeline, sandbox, workload or node, or an error code.
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Examples:
   prismctl explain 01k8z3v6m0000000000000000a      # why is this job waiting?
   prismctl explain 01k8z3v6m0000000000000000a.3    # explain its task 3
+  prismctl explain pipeline/digits                 # why did each stage run?
   prismctl explain PRISM-T003                      # what does this code mean?
   prismctl explain out_of_memory                   # look up a code by name")]
 pub struct ExplainArgs {
-    /// Job, task (JOB.INDEX), sandbox, workload, node, error code (PRISM-T003) or error name (out_of_memory)
+    /// Job, task (JOB.INDEX), pipeline, sandbox, workload, node, error code (PRISM-T003) or error name (out_of_memory)
     subject: String,
 }
 
@@ -31,6 +34,18 @@ impl ExplainArgs {
     pub fn job(&self) -> &str {
         let task = self.subject.rsplit_once('.');
         task.map_or(&self.subject, |(job, _)| job)
+    }
+
+    /// The subject as a pipeline, and whether it can only be one.
+    pub fn pipeline(&self) -> (String, bool) {
+        let name = self.subject.strip_prefix(PIPELINE_PREFIX);
+        (name.unwrap_or(&self.subject).to_owned(), name.is_some())
+    }
+
+    /// Makes the subject select only a pipeline.
+    pub fn limited_to_pipelines(self) -> Self {
+        let subject = format!("{PIPELINE_PREFIX}{}", self.pipeline().0);
+        Self { subject }
     }
 
     /// Prints the page for an error code. Returns `None` if the subject must be looked up on a server.
@@ -161,8 +176,53 @@ async fn note_missing_files(job: &str, server: &Server, out: &CliOutput) {
     }
 }
 
+fn has_gpu_terms(candidate: &prism_api::CandidateView) -> bool {
+    let mut terms = candidate.score_terms.iter().flatten();
+    terms.any(|term| matches!(term.name.as_str(), "strand" | "fragment"))
+}
+
+fn candidates_table(candidates: &[prism_api::CandidateView]) -> Table {
+    let mut t = Table::new([
+        ("node", Column::Cut),
+        ("fits", Column::Whole),
+        ("score", Column::Right),
+        ("terms", Column::IfUsed),
+        ("why not", Column::Cut),
+    ]);
+    for c in candidates {
+        let terms = c.score_terms.iter().flatten();
+        let terms = terms.filter(|term| term.value.abs() >= 0.005);
+        let terms: Vec<_> = terms
+            .map(|term| format!("{} {:.2}", term.name, term.value))
+            .collect();
+        t.row([
+            c.node.clone(),
+            if c.fits { "yes" } else { "no" }.to_owned(),
+            c.score.map_or(String::new(), |s| format!("{s:.3}")),
+            terms.join(", "),
+            c.reason.clone().unwrap_or_default(),
+        ]);
+    }
+    t
+}
+
 /// Requests an explanation from the server and prints it.
 pub async fn run(args: &ExplainArgs, server: &Server, out: &CliOutput) -> CliResult {
+    let (name, is_pipeline) = args.pipeline();
+    let explain_pipeline = || Box::pin(super::pipeline::explain(&name, server, out));
+    if is_pipeline {
+        return explain_pipeline().await;
+    }
+    match explain_subject(args, server, out).await {
+        Err(unknown) if unknown.reason() == Some(Reason::NotFound) => {
+            let refusal = |e: Failure| if e.reason().is_some() { unknown } else { e };
+            explain_pipeline().await.map_err(refusal)
+        }
+        explained => explained,
+    }
+}
+
+async fn explain_subject(args: &ExplainArgs, server: &Server, out: &CliOutput) -> CliResult {
     if out.format != Format::Table {
         out.doc(&server.explain_json(&args.subject).await?, Table::fields)?;
         return Ok(Exit::Ok);
@@ -202,24 +262,14 @@ pub async fn run(args: &ExplainArgs, server: &Server, out: &CliOutput) -> CliRes
         t.row(["more", &format!("prismctl explain {code}")]);
     }
     out.table(&t)?;
-    if is_waiting && !e.candidates.is_empty() {
-        let mut t = Table::new([
-            ("node", Column::Cut),
-            ("fits", Column::Whole),
-            ("score", Column::Right),
-            ("why not", Column::Cut),
-        ]);
-        for c in &e.candidates {
-            t.row([
-                c.node.clone(),
-                if c.fits { "yes" } else { "no" }.to_owned(),
-                c.score.map_or(String::new(), |s| format!("{s:.3}")),
-                c.reason.clone().unwrap_or_default(),
-            ]);
-        }
+    // Running work shows the table only if GPUs affect its placement.
+    let is_ranked = e.status == "RUNNING" && e.candidates.iter().any(has_gpu_terms);
+    if (is_waiting || is_ranked) && !e.candidates.is_empty() {
         out.print("\n")?;
-        out.table(&t)?;
-        note_causes(&e, server, out).await;
+        out.table(&candidates_table(&e.candidates))?;
+        if is_waiting {
+            note_causes(&e, server, out).await;
+        }
     }
     if e.kind != "workload" && matches!(e.status.as_str(), "FAILED" | "PARTIALLY_COMPLETED") {
         note_missing_files(args.job(), server, out).await;

@@ -29,6 +29,7 @@ pub mod oidc;
 pub mod open;
 pub mod peer;
 pub mod peer_key;
+pub mod pipeline;
 pub mod pool;
 pub mod recover;
 mod repin;

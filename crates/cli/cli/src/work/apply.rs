@@ -21,8 +21,9 @@ Examples:
   prismctl apply sweep.yaml --wait
   prismctl apply compose.yaml --detach
 
-Waits until a workload, stack or sandbox is ready. A job, sweep or agent
-continues in the background. Each `apply` of a job or sweep submits a new one.")]
+Waits until a workload, stack or sandbox is ready. A job, sweep, pipeline or
+agent continues in the background. Each `apply` of a job or sweep submits a new
+one.")]
 pub struct WorkApplyArgs {
     /// Spec or Compose file, a directory with one, or - for standard input
     #[arg(required_unless_present = "file_flag")]
@@ -35,7 +36,7 @@ pub struct WorkApplyArgs {
         conflicts_with = "file"
     )]
     file_flag: Option<PathBuf>,
-    /// Wait for a job, sweep or agent to finish; the exit code reports the outcome
+    /// Wait for a job, sweep, pipeline or agent to finish; the exit code reports the outcome
     #[arg(short, long)]
     wait: bool,
     /// Return as soon as the server has accepted the file
@@ -68,7 +69,7 @@ impl WorkApplyArgs {
         kind: FileKind,
         file: Option<PathBuf>,
     ) -> Result<Vec<OsString>, Failure> {
-        use WorkType::{Agent, Job, Sandbox, Stack, Sweep, Workload};
+        use WorkType::{Agent, Job, Pipeline, Sandbox, Stack, Sweep, Workload};
         let (create, work): (&[&str], _) = match kind {
             FileKind::Work(kind) => (kinds::row(kind).create, Some(kind)),
             FileKind::AgentType => (&["agent", "deploy"], None),
@@ -79,7 +80,7 @@ impl WorkApplyArgs {
         words.extend(create.iter().filter(is_used).map(OsString::from));
         words.extend(file.map(PathBuf::into_os_string));
         let waiting = match work {
-            Some(Job) if self.wait => Some("--wait"),
+            Some(Job | Pipeline) if self.wait => Some("--wait"),
             Some(Sweep | Agent) if !self.wait => Some("--detach"),
             Some(Workload | Stack) if self.detach => Some("--detach"),
             Some(Sandbox) if self.detach => Some("--no-wait"),

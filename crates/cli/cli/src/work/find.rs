@@ -149,6 +149,7 @@ pub(super) fn lookup(kind: WorkType, name: &str) -> Option<ApiRequest> {
     Some(match kind {
         WorkType::Job => routes::JobGet.at(before('.')).untyped(),
         WorkType::Sweep => return None,
+        WorkType::Pipeline => routes::PipelineGet.at(before('/')).untyped(),
         WorkType::Schedule => routes::ScheduleGet.at(name).untyped(),
         WorkType::Workload => routes::WorkloadGet.at(name).untyped(),
         WorkType::Stack => routes::StackGet.at(before('/')).untyped(),
@@ -158,11 +159,14 @@ pub(super) fn lookup(kind: WorkType, name: &str) -> Option<ApiRequest> {
     })
 }
 
-/// A schedule shares its name with its jobs, and a build with the work that runs its image, so
-/// both count only if nothing else matches.
+/// A schedule or pipeline can share its name with its jobs, and a build with the work that runs its
+/// image, so these count only if nothing else matches.
 fn best_matches(mut found: Vec<WorkItem>, scope: SearchScope) -> Vec<WorkItem> {
     let rank = |it: &WorkItem| {
-        let is_indirect = matches!(it.kind, WorkType::Schedule | WorkType::Build);
+        let is_indirect = matches!(
+            it.kind,
+            WorkType::Schedule | WorkType::Pipeline | WorkType::Build
+        );
         (is_indirect, scope.prefers_active && !it.active)
     };
     let best = found.iter().map(rank).min();

@@ -2,8 +2,8 @@
 
 use prism_api::agent::AgentView;
 use prism_api::{
-    BuildView, JobKind, JobView, SandboxView, ScheduleView, StackView, SweepSummary, TaskCounts,
-    WorkType, WorkloadView,
+    BuildView, JobKind, JobView, PipelineView, SandboxView, ScheduleView, StackView, SweepSummary,
+    TaskCounts, WorkType, WorkloadView,
 };
 use prism_types::TimeMs;
 use serde::Serialize;
@@ -13,6 +13,7 @@ use crate::exit::Failure;
 use crate::output::human;
 use crate::server::typed;
 use crate::verb::job::state_label;
+use crate::verb::pipeline::show;
 
 /// A row of `prismctl ls`.
 #[derive(Clone, Debug, Serialize)]
@@ -79,6 +80,12 @@ impl WorkItem {
                 let it: SweepSummary = typed(view)?;
                 let (status, active) = (state_label(it.status, it.paused), !it.status.is_final());
                 item!(kind, it, id, status, active, progress(&it.counts))
+            }
+            WorkType::Pipeline => {
+                let it: PipelineView = typed(view)?;
+                let (status, active) = (show::status(&it, view), !it.status.is_final());
+                let detail = format!("{} stages done", show::stages_done(&it));
+                item!(kind, it, id, status, active, detail)
             }
             WorkType::Schedule => {
                 let it: ScheduleView = typed(view)?;

@@ -12,7 +12,7 @@ use crate::server::Server;
 use crate::verb::job::JobCommand;
 use crate::verb::merged_log::LogFilterArgs;
 use crate::verb::sandbox::reach::MemberArgs;
-use crate::verb::{agent, build, job, sandbox, stack, workload};
+use crate::verb::{agent, build, job, pipeline, sandbox, stack, workload};
 
 const ALL_WORK: SearchScope = SearchScope {
     kinds: WorkType::ALL,
@@ -28,7 +28,8 @@ Examples:
   prismctl logs job/train --task 3
 
 The program's standard error goes to standard error. By default, a job shows its
-first task, a schedule its latest job, and a sandbox its latest command.
+first task, a pipeline its failed or latest stage, a schedule its latest job,
+and a sandbox its latest command.
 --since, --until and --timestamps apply to workloads, stacks and agents.")]
 pub struct WorkLogsArgs {
     #[command(flatten)]
@@ -48,8 +49,8 @@ pub struct WorkLogsArgs {
 impl WorkLogsArgs {
     /// Refuses the flags that this kind does not have.
     fn check(&self, kind: WorkType) -> Result<(), Failure> {
-        use WorkType::{Agent, Job, Schedule, Stack, Sweep, Workload};
-        let has_tasks = matches!(kind, Job | Sweep | Schedule);
+        use WorkType::{Agent, Job, Pipeline, Schedule, Stack, Sweep, Workload};
+        let has_tasks = matches!(kind, Job | Sweep | Pipeline | Schedule);
         let has_replicas = matches!(kind, Workload | Stack);
         let time_flag = self.filter.time_flag();
         let flags = [
@@ -103,6 +104,10 @@ impl WorkLogsArgs {
         };
         match kind {
             WorkType::Job | WorkType::Sweep => job::run(self.for_job(name)?, server, out).await,
+            WorkType::Pipeline => {
+                let stage = pipeline::stage_job(name, server, out).await?;
+                job::run(self.for_job(&stage)?, server, out).await
+            }
             WorkType::Schedule => {
                 let latest = latest_job(name, server).await?;
                 job::run(self.for_job(&latest)?, server, out).await

@@ -111,16 +111,20 @@ impl WorkListArgs {
 
     async fn local_runs(&self, out: &CliOutput) -> Result<WorkList, Failure> {
         let mut list = WorkList::default();
-        for view in crate::verb::run::all(out).await {
-            let item = WorkItem::read(WorkType::Job, &view)?;
+        let pipelines = crate::verb::pipeline::local::all().into_iter();
+        let jobs = crate::verb::run::all(out).await.into_iter();
+        let pipelines = pipelines.map(|view| (WorkType::Pipeline, view));
+        for (kind, view) in jobs.map(|view| (WorkType::Job, view)).chain(pipelines) {
+            let item = WorkItem::read(kind, &view)?;
             if !self.selects(item.kind) || !self.list.labels.iter().all(|it| has_label(&view, it)) {
                 continue;
             }
-            if list.items.len() == self.list.limit as usize {
+            let listed = list.items.iter().filter(|it| it.kind == item.kind).count();
+            if listed < self.list.limit as usize {
+                list.items.push(item);
+            } else if !list.truncated.contains(&item.kind) {
                 list.truncated.push(item.kind);
-                break;
             }
-            list.items.push(item);
         }
         Ok(list)
     }

@@ -25,7 +25,7 @@ pub use find::find_running;
 /// The name of work on the command line.
 #[derive(Args, Debug)]
 pub struct NameArgs {
-    /// Name or ID; KIND/NAME selects a kind, and STACK/SERVICE a service
+    /// Name or ID; KIND/NAME selects a kind, STACK/SERVICE a service, and PIPELINE/STAGE a stage
     #[arg(value_name = "NAME", value_parser = workload_name)]
     work: String,
     /// The kind whose subcommand was used, as in `agent exec`.
@@ -124,6 +124,21 @@ impl WorkCommand {
             Self::Wait(args) => args.name.job(),
             _ => None,
         }
+    }
+
+    /// The pipeline that the command would read if it refers to a local run, and whether it can only be one.
+    pub fn pipeline(&self) -> Option<(String, bool)> {
+        let WorkName { kind, name } = match self {
+            Self::Logs(args) => args.name.name(),
+            Self::Wait(args) => args.name.name(),
+            _ => return None,
+        };
+        matches!(kind, None | Some(WorkType::Pipeline)).then(|| (name.to_owned(), kind.is_some()))
+    }
+
+    /// Whether the command returns only when the work has finished.
+    pub fn waits(&self) -> bool {
+        self.follows() || matches!(self, Self::Wait(_))
     }
 
     /// The equivalent `job` subcommand, for local runs.

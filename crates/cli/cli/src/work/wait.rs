@@ -13,12 +13,13 @@ use crate::server::Server;
 use crate::verb::job::{self, JobCommand};
 use crate::verb::workload::settle;
 use crate::verb::workload::wait::{LONG_POLL, TimeLimit};
-use crate::verb::{agent, build};
+use crate::verb::{agent, build, pipeline};
 
 const AWAITED: SearchScope = SearchScope {
     kinds: &[
         WorkType::Job,
         WorkType::Sweep,
+        WorkType::Pipeline,
         WorkType::Agent,
         WorkType::Build,
         WorkType::Workload,
@@ -34,9 +35,9 @@ Examples:
   prismctl wait train
   prismctl wait agent/research --time-limit 2h
 
-The exit code reports the outcome of a job, sweep, agent or build, or of the
-latest update of a workload or stack. An agent that is paused or parked counts
-as failed. Ctrl-C leaves the work running.")]
+The exit code reports the outcome of a job, sweep, pipeline, agent or build, or
+of the latest update of a workload or stack. An agent that is paused or parked
+counts as failed. Ctrl-C leaves the work running.")]
 pub struct WorkWaitArgs {
     #[command(flatten)]
     pub(super) name: NameArgs,
@@ -59,6 +60,7 @@ impl WorkWaitArgs {
         let (work, limit) = (self.name.name(), TimeLimit::start(self.time_limit));
         match limit.look_up(work.kind_in(AWAITED, server)).await? {
             WorkType::Agent => agent::wait(work.name, limit, server, out).await,
+            WorkType::Pipeline => pipeline::wait(work.name, limit, server, out).await,
             WorkType::Build => {
                 let finished = async {
                     let mut view = server.call(routes::BuildGet.at(work.name)).await?;

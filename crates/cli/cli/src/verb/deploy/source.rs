@@ -1,7 +1,6 @@
 //! Builds an app's directory, and finds its Git commit.
 
 use std::path::Path;
-use std::process::Command;
 
 use prism_app::BuildSettings;
 use prism_detect::{BuildRecipe, SITE_INDEXES, SourceFiles};
@@ -44,25 +43,9 @@ fn detection_hint(directory: &Path, context: &ContextFiles) -> Option<String> {
 
 /// The commit of the directory's checkout, followed by `-dirty` if its files differ from that.
 fn commit_of(directory: &Path) -> Option<String> {
-    let git = |args: &[&str]| {
-        let output = Command::new("git")
-            .arg("--no-optional-locks")
-            .args(args)
-            .current_dir(directory)
-            .output()
-            .ok()?;
-        output
-            .status
-            .success()
-            .then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned())
-    };
-    let commit = git(&["rev-parse", "HEAD"])?;
-    let is_clean = git(&["status", "--porcelain", "."])?.is_empty();
-    Some(if is_clean {
-        commit
-    } else {
-        format!("{commit}-dirty")
-    })
+    let git = crate::git::checkout_state(directory, &["."])?;
+    let suffix = if git.dirty { "-dirty" } else { "" };
+    Some(format!("{}{suffix}", git.commit))
 }
 
 /// Adds the advice to a build that started, but failed outside its commands.

@@ -6,6 +6,7 @@ pub mod files;
 mod image_digest;
 pub mod local_runs;
 mod logs;
+mod map_input;
 mod missing_results;
 pub mod remote;
 mod remove;
@@ -14,6 +15,7 @@ mod results;
 mod retry;
 mod submission_args;
 mod submit;
+mod update;
 mod wait;
 mod wait_all;
 
@@ -37,8 +39,9 @@ pub use submit::{
     SubmittedJob, note_unusable_pools, send, submit_if_schedulable, submitted,
     unschedulable_warning, warn_unschedulable,
 };
-pub use wait::outcome_unknown;
+pub use update::UpdateArgs;
 pub use wait::{JobFollower, POLL_MIN, WaitArgs, best, exact, exit_status, interruptible, scalar};
+pub use wait::{StallExplainer, outcome_unknown};
 
 /// Note shown when a user submits work with `--timeout`.
 pub const TIMEOUT_NOTE: &str =
@@ -82,6 +85,8 @@ pub enum JobCommand {
     Cancel(cancel::CancelArgs),
     /// Retry failed and cancelled tasks
     Retry(retry::RetryArgs),
+    /// Change the concurrency, time limit or priority of an active job or sweep
+    Update(UpdateArgs),
     /// Stop scheduling a job's tasks; running tasks continue
     Pause {
         /// Job ID or name
@@ -114,13 +119,13 @@ impl JobCommand {
         }
     }
 
-    /// Uses `--timeout` as the time limit of `job wait`. For `submit` and `retry`, points to `--time-limit` instead.
+    /// Uses `--timeout` as the time limit of `job wait`. For `submit`, `retry` and `update`, points to `--time-limit` instead.
     pub fn limit(&mut self, limit: Millis, out: &CliOutput) {
         match self {
             Self::Wait(args) => {
                 args.time_limit.get_or_insert(limit);
             }
-            Self::Submit(_) | Self::Retry(_) => out.note(TIMEOUT_NOTE),
+            Self::Submit(_) | Self::Retry(_) | Self::Update(_) => out.note(TIMEOUT_NOTE),
             _ => {}
         }
     }
@@ -150,6 +155,7 @@ impl JobCommand {
             Self::Cancel(args) => (args.jobs.first().cloned(), true),
             Self::Retry(which) => (which.jobs.first().cloned(), true),
             Self::Rm(args) => (args.names.first().cloned(), args.names.len() == 1),
+            Self::Update(args) => (Some(args.job.clone()), true),
             Self::Pause { job } | Self::Resume { job } => (Some(job.clone()), true),
         }
     }
@@ -213,7 +219,8 @@ impl FilterArgs {
     }
 }
 
-fn state(s: &str) -> Result<JobState, String> {
+/// Parses the state of a job or of a pipeline's run.
+pub(crate) fn state(s: &str) -> Result<JobState, String> {
     let found = JobState::ALL
         .iter()
         .find(|j| j.as_str().eq_ignore_ascii_case(s));
@@ -258,6 +265,10 @@ pub async fn run(command: JobCommand, server: &Server, out: &CliOutput) -> CliRe
         JobCommand::Cancel(args) => cancel::cancel(&args, server, out).await?,
         JobCommand::Retry(args) => retry::run(&args, server, out).await?,
         JobCommand::Rm(args) => remove(&args, routes::JobRemove, server, out).await?,
+        JobCommand::Update(args) => {
+            send_and_print(args.apply(routes::JobUpdate.at(&args.job)), server, out).await?;
+            args.note_effects(server, out).await;
+        }
         JobCommand::Pause { job } => send_and_print(routes::JobPause.at(job), server, out).await?,
         JobCommand::Resume { job } => {
             send_and_print(routes::JobResume.at(job), server, out).await?
@@ -377,6 +388,7 @@ fn fields(job: &JobView, now: TimeMs) -> Table {
     }
     remote::add_rows(&mut t, job.remote.as_ref());
     add_count_rows(&mut t, &job.counts);
+    add_limit_rows(&mut t, job);
     let single = job.spec.as_ref().map(|spec| &spec["single_instance"]);
     if single == Some(&Value::Bool(true)) {
         t.row([
@@ -386,6 +398,9 @@ fn fields(job: &JobView, now: TimeMs) -> Table {
     }
     if !job.after.is_empty() {
         t.row(["after", &after::describe(job)]);
+    }
+    for input in job.inputs.iter().flatten() {
+        t.row(["input", &after::describe_input(input)]);
     }
     let labels: Vec<String> = job
         .labels
@@ -415,6 +430,20 @@ fn fields(job: &JobView, now: TimeMs) -> Table {
         ]);
     }
     t
+}
+
+/// Adds the settings that `job update` changes, if they are set.
+fn add_limit_rows(t: &mut Table, job: &JobView) {
+    let number = |field: &str| job.spec.as_ref()?[field].as_u64();
+    if let Some(limit) = number("concurrency") {
+        t.row(["concurrency", &human::count(limit)]);
+    }
+    if let Some(limit) = number("timeout") {
+        t.row(["time limit", &Millis(limit).to_string()]);
+    }
+    if job.priority != 0 {
+        t.row(["priority", &job.priority.to_string()]);
+    }
 }
 
 fn add_count_rows(t: &mut Table, c: &prism_api::TaskCounts) {

@@ -12,7 +12,7 @@ use crate::verb::run;
 
 const BULK_WORDING: (&str, &str) = ("removed", "prismctl job ls");
 
-/// The jobs or sweeps to remove.
+/// The jobs, sweeps or runs to remove.
 #[derive(Args, Debug)]
 pub struct RemoveArgs {
     /// IDs or names; a name selects the newest match
@@ -22,7 +22,7 @@ pub struct RemoveArgs {
 
 impl RemoveArgs {
     /// The names without duplicates. A repeated name would remove the next older job too.
-    fn unique_names(&self) -> Vec<String> {
+    pub(crate) fn unique_names(&self) -> Vec<String> {
         let mut seen = std::collections::BTreeSet::new();
         self.names
             .iter()

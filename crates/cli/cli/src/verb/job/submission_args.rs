@@ -1,20 +1,22 @@
 //! Arguments shared by `run` and `job submit`: builds a submission from a job file, script or command and its
 //! flags.
 
-use std::fs::File;
+use std::cell::OnceCell;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use prism_spec::{JobSpec, SpecCause, Submission, Work, limits};
+use prism_spec::{JobSpec, SpecCause, Submission, Work};
 use prism_types::{Bytes, MilliCpu, Name, parse_duration};
 use serde_json::{Map, Value, json};
 
+use super::map_input::{is_stdin_device, map_field};
 use crate::exit::Failure;
 use crate::input;
 use crate::missing_files::Origin;
 use crate::output::CliOutput;
 use crate::script_file::{Script, relative_to_cwd, warn_not_uploaded};
-use crate::spec_file;
+use crate::spec_file::{self, SpecText};
+use crate::verb::pipeline::PreparedPipeline;
 use crate::verb::sandbox::variable;
 use crate::verb::token::duration_text;
 
@@ -36,6 +38,9 @@ pub struct SubmissionArgs {
     /// Run one task per line of this file (`-` for standard input); `{item}` expands to the line
     #[arg(long, value_name = "FILE", conflicts_with = "array")]
     map: Option<PathBuf>,
+    /// Read the `--map` input as CSV or TSV with a header; `{NAME}` expands to the row's value in column NAME
+    #[arg(long, requires = "map")]
+    columns: bool,
     /// Exit with status 0 and submit nothing if the `--map` input is empty
     #[arg(long)]
     allow_empty: bool,
@@ -94,6 +99,8 @@ pub struct SubmissionArgs {
     command: Vec<String>,
     #[command(flatten)]
     offload: crate::offload_args::OffloadArgs,
+    #[arg(skip)]
+    text: OnceCell<Result<SpecText, Failure>>,
 }
 
 impl SubmissionArgs {
@@ -125,18 +132,48 @@ impl SubmissionArgs {
             }
             read => read?,
         };
+        if let Some(name) = &self.name {
+            submission.spec.name = name.clone();
+        }
+        self.finish(&mut submission, out)?;
+        Ok(Some(submission))
+    }
+
+    /// Reads the file as a pipeline, if it is one. Flags that override a job file apply to every stage.
+    ///
+    /// # Errors
+    /// Fails if the pipeline is invalid, or one of its files is unreadable.
+    pub fn pipeline(&self, out: &CliOutput) -> Result<Option<PreparedPipeline>, Failure> {
+        // `submission` reports an unreadable file, and flags that no file allows.
+        let file = self
+            .file
+            .as_deref()
+            .filter(|file| Script::detect(file).is_none() && self.reject_command_flags().is_ok());
+        let text = file.and_then(|file| self.text(file).ok());
+        let Some(text) = text.filter(|text| text.is_pipeline()) else {
+            return Ok(None);
+        };
+        let mut pipeline = PreparedPipeline::read(text, |it, out| self.finish(it, out), out)?;
+        if let Some(name) = &self.name {
+            pipeline.submission.name = name.clone();
+        }
+        Ok(Some(pipeline))
+    }
+
+    fn text(&self, file: &Path) -> Result<&SpecText, Failure> {
+        let text = self.text.get_or_init(|| SpecText::read(file));
+        text.as_ref().map_err(Failure::clone)
+    }
+
+    /// Applies the flags to a job or stage, and checks the result.
+    fn finish(&self, submission: &mut Submission, out: &CliOutput) -> Result<(), Failure> {
         self.apply_overrides(&mut submission.spec)?;
-        crate::project::search_paths::adapt(&mut submission, |name| {
+        crate::project::search_paths::adapt(submission, |name| {
             self.env.iter().any(|(given, _)| given == name)
         });
-        if let Some(why) = crate::lints::system::rejection(&submission.spec) {
-            return Err(Failure::usage(why));
-        }
+        crate::lints::check(submission, out)?;
         self.warn_ambiguous_input(&submission.spec, out);
-        crate::lints::warnings(&submission)
-            .iter()
-            .for_each(|warning| out.note(warning));
-        Ok(Some(submission))
+        Ok(())
     }
 
     /// Where the job was defined, for use in hints.
@@ -194,7 +231,7 @@ impl SubmissionArgs {
                     if file.as_os_str() != "-" {
                         input::note_unused(out);
                     }
-                    return spec_file::submission(file);
+                    return self.text(file)?.submission();
                 };
                 self.reject_map_glob(file)?;
                 let words = [&self.args[..], &self.command].concat();
@@ -297,7 +334,7 @@ impl SubmissionArgs {
     fn fields(&self) -> Result<Map<String, Value>, Failure> {
         let mut job = files_field(&self.files)?;
         match &self.map {
-            Some(list) => job.insert("map".into(), json!({ "lines": lines(list)? })),
+            Some(list) => job.insert("map".into(), map_field(list, self.columns)?),
             None => job.insert("array".into(), json!(self.array.unwrap_or(1))),
         };
         let mut resources = Map::new();
@@ -346,9 +383,6 @@ impl SubmissionArgs {
 
     /// Applies the flags that also override a job file.
     fn apply_overrides(&self, spec: &mut JobSpec) -> Result<(), Failure> {
-        if let Some(name) = &self.name {
-            spec.name = name.clone();
-        }
         if let Some(limit) = &self.time_limit {
             let limit = parse_duration(limit).map_err(Failure::usage)?;
             spec.timeout = Some(limit).filter(|t| t.0 > 0);
@@ -417,43 +451,6 @@ fn array(text: &str) -> Result<u32, String> {
         "expected a number of tasks (indexed from 0); use `--concurrency N` to limit concurrent tasks, or `--map FILE` to supply your own values"
             .to_owned()
     })
-}
-
-fn is_stdin_device(path: &Path) -> bool {
-    path == Path::new("/dev/stdin")
-}
-
-/// Reads the items of a `--map` list.
-fn lines(path: &Path) -> Result<Vec<String>, Failure> {
-    let fail = |why: String| {
-        let name = match path.as_os_str() == "-" {
-            true => "standard input".to_owned(),
-            false => path.display().to_string(),
-        };
-        Failure::file(format!("cannot read {name}: {why}"))
-            .with_spec_cause(is_stdin_device(path).then_some(SpecCause::StdinPath))
-    };
-    let max_bytes = limits::LINES_BYTES_MAX as u64;
-    let read = match path.as_os_str() == "-" {
-        true => spec_file::read_limited(crate::stdio::stdin(), max_bytes),
-        false => File::open(path).and_then(|file| spec_file::read_limited(file, max_bytes)),
-    };
-    let bytes = read.map_err(|e| fail(e.to_string()))?;
-    let text = String::from_utf8(bytes).map_err(|e| {
-        let before = &e.as_bytes()[..e.utf8_error().valid_up_to()];
-        let line = before
-            .iter()
-            .filter(|byte| matches!(byte, b'\n' | 0))
-            .count()
-            + 1;
-        fail(format!("it is not UTF-8, at line {line}"))
-    })?;
-    let text = text.strip_prefix('\u{feff}').unwrap_or(&text);
-    let lines: Vec<String> = prism_spec::items_of(text).map(str::to_owned).collect();
-    match lines.is_empty() {
-        true => Err(fail("has no lines".to_owned()).with_spec_cause(Some(SpecCause::EmptyList))),
-        false => Ok(lines),
-    }
 }
 
 /// Builds the job's `files` field, or an empty map if there are no paths.

@@ -150,7 +150,7 @@ pub fn exit_status(status: JobState) -> Exit {
 pub struct JobFollower {
     /// `None` if the job's own output is shown instead. Only reasons for waiting are printed then.
     live: Option<LiveProgress>,
-    explanation: Option<(Instant, Option<String>)>,
+    explainer: StallExplainer,
 }
 
 /// The fields that each poll reads from a job or sweep.
@@ -174,7 +174,7 @@ impl JobFollower {
     pub fn new(out: &CliOutput) -> Self {
         Self {
             live: Some(LiveProgress::new(out.live)),
-            explanation: None,
+            explainer: StallExplainer::default(),
         }
     }
 
@@ -182,7 +182,7 @@ impl JobFollower {
     pub fn without_progress() -> Self {
         Self {
             live: None,
-            explanation: None,
+            explainer: StallExplainer::default(),
         }
     }
 
@@ -259,6 +259,19 @@ impl JobFollower {
             return Some(format!("paused; resume with: prismctl job resume {id}"));
         }
         let is_waiting = poll.counts.running + poll.counts.assigned == 0 && !poll.status.is_final();
+        self.explainer.explain(is_waiting, id, server).await
+    }
+}
+
+/// Asks the server why a job runs no task, at a limited rate.
+#[derive(Debug, Default)]
+pub struct StallExplainer {
+    explanation: Option<(Instant, Option<String>)>,
+}
+
+impl StallExplainer {
+    /// Returns the reason once the job has waited for some time.
+    pub async fn explain(&mut self, is_waiting: bool, id: &str, server: &Server) -> Option<String> {
         if !is_waiting {
             self.explanation = None;
             return None;

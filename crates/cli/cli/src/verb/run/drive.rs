@@ -58,13 +58,7 @@ impl RunDriver<'_> {
     /// `exclusive` means that nobody else uses the server, so older runs are cancelled.
     pub async fn start(&self, new: bool, exclusive: bool) -> Result<String, Failure> {
         if self.server.is_embedded {
-            crate::local::send_secrets(self.server, &self.submission.spec).await?;
-        }
-        let namespace = &self.submission.spec.namespace;
-        if exclusive && namespace.as_str() != "default" {
-            // Create the namespace on demand on the embedded server.
-            let create = routes::NamespacePut.at(namespace.as_str());
-            self.server.request(create).await?;
+            crate::local::prepare_node(self.server, &self.submission.spec).await?;
         }
         self.resolve_image().await;
         let request = routes::JobList

@@ -13,6 +13,7 @@ use crate::exit::Failure;
 use crate::output::{CliOutput, human};
 use crate::server::Server;
 use crate::settings::Target;
+use crate::verb::pipeline::without_repeated_notes;
 
 /// A running embedded node.
 #[derive(Debug)]
@@ -22,38 +23,49 @@ pub struct Node {
 }
 
 /// Starts a node with the given capacity on a loopback port (0 picks a free one). Warns about
-/// features that the job will lack.
+/// features that the jobs will lack.
 ///
 /// # Errors
 /// Fails if the node cannot start. The message names what the machine lacks.
 pub async fn start(
     (data, port): (PathBuf, u16),
     capacity: Resources,
-    submission: Option<&Submission>,
+    jobs: &[&Submission],
     out: &CliOutput,
 ) -> Result<Node, Failure> {
-    submission
-        .map_or(Ok(()), |sent| crate::volumes::check_exist(&sent.spec))
-        .map_err(Failure::file)?;
+    for job in jobs {
+        crate::volumes::check_exist(&job.spec).map_err(Failure::file)?;
+    }
     out.detail(&format!(
         "starting a node in this process; its data is in {}",
         data.display()
     ));
-    let microvm = submission.is_some_and(|sent| sent.spec.isolation.is_guest());
     let request = NodeRequest {
         data,
         port,
         capacity,
-        microvm,
+        microvm: jobs.iter().any(|job| job.spec.isolation.is_guest()),
     };
     let local = backend::require()?.start_node(request).await?;
-    let Some(submission) = submission else {
-        let runs_unsandboxed = local.unsandboxed == UnsandboxedFallback::All;
-        return Ok(Node {
+    let checked = without_repeated_notes(out, |out| {
+        let lacks_sandbox = jobs.iter().map(|job| check_job(job, &local, out));
+        lacks_sandbox.collect::<Result<Vec<bool>, Failure>>()
+    });
+    match checked {
+        Ok(lacks_sandbox) => Ok(Node {
+            runs_unsandboxed: local.unsandboxed == UnsandboxedFallback::All && jobs.is_empty()
+                || lacks_sandbox.contains(&true),
             local,
-            runs_unsandboxed,
-        });
-    };
+        }),
+        Err(e) => {
+            local.stop().await;
+            Err(e)
+        }
+    }
+}
+
+/// Warns about features that a job will lack on this node. Returns whether it lacks its sandbox.
+fn check_job(submission: &Submission, local: &LocalNode, out: &CliOutput) -> Result<bool, Failure> {
     let job = &submission.spec;
     if let Some(volume) = job.volumes.iter().find(|volume| volume.path == TASK_DIR) {
         out.note(&format!(
@@ -80,16 +92,10 @@ pub async fn start(
         ));
     }
     if unsandboxed_reason.is_some() || !job.isolation.is_isolated() {
-        if let Err(why) = super::unsandboxed::check_volumes(job) {
-            local.stop().await;
-            return Err(Failure::file(why));
-        }
+        super::unsandboxed::check_volumes(job).map_err(Failure::file)?;
         super::unsandboxed::note_differences(submission, out);
     }
-    Ok(Node {
-        local,
-        runs_unsandboxed: unsandboxed_reason.is_some(),
-    })
+    Ok(unsandboxed_reason.is_some())
 }
 
 /// Connects to an embedded node in this or another process.

@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use prism_api::routes;
 use prism_local_runs::backend;
+use prism_local_runs::demand::RunDemand;
 use prism_local_runs::directory::RunDir;
 use prism_local_runs::endpoint::{ReaderLock, describe_remote_host};
 use prism_types::{Fault, Reason, Resources};
@@ -49,12 +50,14 @@ pub fn view_of(job: &str) -> Option<Value> {
 
 /// Whether any local run exists.
 pub fn has_any() -> bool {
-    !backend::is_remote_only() && RunDir::all().iter().any(|run_dir| run_dir.job().is_some())
+    let has_work = |it: &RunDir| it.job().is_some() || !it.earlier_views().is_empty();
+    !backend::is_remote_only() && RunDir::all().iter().any(has_work)
 }
 
 /// The ID and name of the newest local job.
 pub fn latest_job() -> Option<(String, String)> {
-    RunDir::of_namespace().filter_map(|it| it.job()).max()
+    let jobs = RunDir::of_namespace().filter(|it| !it.is_pipeline());
+    jobs.filter_map(|it| it.job()).max()
 }
 
 /// Calls `work` with a server for the latest local job with this name or ID. Returns `None` if there is no such job.
@@ -71,30 +74,54 @@ pub async fn with_latest_run(
     let Some(run_dir) = RunDir::of_job(job) else {
         return prism_local_runs::retention::was_removed(job).then(|| Err(removed_error(job)));
     };
-    if let Some(why) = run_dir.dependency_error() {
-        return Some(Err(why.into()));
+    if let Some(cached) = run_dir.older_cached_job(job) {
+        out.note(&format!(
+            "this is the newest job named {job}; for the older one that the pipeline's last run reused, use its ID {cached}"
+        ));
     }
-    // An earlier job has finished, regardless of the state of the latest one.
-    let is_earlier = run_dir.has_earlier_job(job);
+    Some(with_run_dir(&run_dir, job, access, out, work).await)
+}
+
+/// Calls `work` with a server for the run directory that holds `job`, which may also be a pipeline's run.
+///
+/// # Errors
+/// Fails if the run was interrupted or cannot be read.
+pub async fn with_run_dir(
+    run_dir: &RunDir,
+    job: &str,
+    access: RunAccess,
+    out: &CliOutput,
+    work: impl AsyncFnOnce(&Server) -> CliResult,
+) -> CliResult {
+    if let Some(why) = run_dir.dependency_error() {
+        return Err(why.into());
+    }
+    // An earlier job or a stage can have finished, regardless of the state of the latest run.
+    let is_earlier = match run_dir.is_pipeline() {
+        true => run_dir
+            .view_of(job)
+            .is_some_and(|it| !it["finished"].is_null()),
+        false => run_dir.has_earlier_job(job),
+    };
     let started = Instant::now();
     loop {
         if let Some(host) = run_dir.remote_host() {
             let text = format!("{job} is running {}", describe_remote_host(&host));
             let failure = Failure::failed(Fault::DataInUse, text);
-            return Some(Err(failure.next("run the command there, for example with `docker exec`, or wait until the run finishes")));
+            return Err(failure.next("run the command there, for example with `docker exec`, or wait until the run finishes"));
         }
         if let Some(pid) = run_dir.suspended_holder() {
             let text =
                 format!("the command using {job} (pid {pid}) is suspended, for example by Ctrl-Z");
             let next = format!("resume it: fg, or kill -CONT {pid}");
-            return Some(Err(Failure::failed(Fault::DataInUse, text).next(next)));
+            return Err(Failure::failed(Fault::DataInUse, text).next(next));
         }
-        if let Some((server, reader_lock)) = connect_to_holder(&run_dir, out) {
-            return Some(with_shared_node(&run_dir, job, (&server, reader_lock), out, work).await);
+        if let Some((server, reader_lock)) = connect_to_holder(run_dir, out) {
+            return with_shared_node(run_dir, job, (&server, reader_lock), out, work).await;
         }
         match run_dir.try_lock() {
             Ok(Some(_lock)) if access == RunAccess::Run => {
-                return Some(resume_sweep(&run_dir, job, out, work).await);
+                return resume_sweep(run_dir, job, out, work).await;
             }
             Ok(Some(_lock))
                 if (access == RunAccess::Peek || access == RunAccess::Read && is_earlier)
@@ -102,35 +129,33 @@ pub async fn with_latest_run(
                     && !backend::has_running_work(&run_dir.data()) =>
             {
                 if !is_earlier {
-                    note_interrupted(&run_dir, out);
+                    note_interrupted(run_dir, out);
                 }
                 // Zero capacity prevents any task from starting.
-                return Some(with_temp_node(&run_dir, Resources::default(), out, work).await);
+                return with_temp_node(run_dir, Resources::default(), out, work).await;
             }
             Ok(Some(_lock)) if access == RunAccess::Cancel && run_dir.is_unfinished() => {
-                return Some(change(&run_dir, Resources::default(), out, work).await);
+                return change(run_dir, Resources::default(), out, work).await;
             }
             Ok(Some(_lock)) if run_dir.is_unfinished() => {
-                return Some(Err(interrupted_error(&run_dir, job)));
+                return Err(interrupted_error(run_dir, job));
             }
             Ok(Some(_lock)) if matches!(access, RunAccess::Change | RunAccess::Cancel) => {
                 let over = Failure::internal(format!(
                     "the local run {job} has already finished; nothing was changed"
                 ));
-                return Some(Err(over.with_reason(Reason::WrongState, "").next(
+                return Err(over.with_reason(Reason::WrongState, "").next(
                     "repeat the `prismctl run` command to retry incomplete tasks, with new limits if needed",
-                )));
+                ));
             }
             Ok(Some(_lock)) => {
-                return Some(
-                    with_temp_node(&run_dir, backend::capacity(&run_dir.dir), out, work).await,
-                );
+                return with_temp_node(run_dir, backend::capacity(&run_dir.dir), out, work).await;
             }
             Ok(None) if started.elapsed() < NODE_WAIT_TIMEOUT => {
                 tokio::time::sleep(Duration::from_millis(50)).await;
             }
-            Ok(None) => return Some(run_dir.lock().map(|_| Exit::Ok).map_err(Failure::from)),
-            Err(e) => return Some(Err(e.into())),
+            Ok(None) => return run_dir.lock().map(|_| Exit::Ok).map_err(Failure::from),
+            Err(e) => return Err(e.into()),
         }
     }
 }
@@ -181,7 +206,7 @@ async fn with_shared_node(
     };
     drop(reader_lock);
     let port = crate::context::loopback_address(api).map_or(0, |at| at.port());
-    let node = embedded::start((run_dir.data(), port), Resources::default(), None, out).await;
+    let node = embedded::start((run_dir.data(), port), Resources::default(), &[], out).await;
     let node = node.map_err(|_| interrupted_error(run_dir, job))?;
     let published = node.local.publish(run_dir);
     let result = work.await;
@@ -207,7 +232,7 @@ async fn with_temp_node(
     out: &CliOutput,
     work: impl AsyncFnOnce(&Server) -> CliResult,
 ) -> CliResult {
-    let node = embedded::start((run_dir.data(), 0), capacity, None, out).await?;
+    let node = embedded::start((run_dir.data(), 0), capacity, &[], out).await?;
     let published = node.local.publish(run_dir);
     let result = match node.server(out) {
         Ok(mut server) => {
@@ -241,7 +266,11 @@ async fn resume_sweep(
         .mark_running()?
         .ok_or_else(|| run_dir.already_running())?;
     let share = run_dir
-        .reserve_share(&spec, backend::capacity(&run_dir.dir), |why| out.note(why))
+        .reserve_share(
+            &RunDemand::of_job(&spec),
+            backend::capacity(&run_dir.dir),
+            |why| out.note(why),
+        )
         .await;
     run_dir.mark_unfinished(&file)?;
     let result = change(run_dir, share, out, work).await;
@@ -313,8 +342,30 @@ pub async fn save_state(run_dir: &RunDir, server: &Server) {
 /// Saves the job's view and returns its ID.
 async fn save_view(run_dir: &RunDir, server: &Server) -> Option<String> {
     let (id, _) = run_dir.job()?;
-    run_dir.save_view(&view(server, &id).await?);
+    match run_dir.is_pipeline() {
+        true => save_pipeline_run(run_dir, server, &id).await?,
+        false => run_dir.save_view(&view(server, &id).await?),
+    }
     Some(id)
+}
+
+/// Saves the view of a pipeline's run, and those of its jobs that have changed.
+pub async fn save_pipeline_run(run_dir: &RunDir, server: &Server, id: &str) -> Option<()> {
+    let (run, response) = server.fetch(routes::PipelineGet.at(id)).await.ok()?;
+    for stage in &run.stages {
+        let Some(job) = stage.job.map(|id| id.to_string()) else {
+            continue;
+        };
+        let is_saved = run_dir.has_earlier_job(&job)
+            && run_dir.view_of(&job).is_some_and(|saved| {
+                !saved["finished"].is_null() && saved["counts"] == serde_json::json!(stage.counts)
+            });
+        if !is_saved && let Some(view) = view(server, &job).await {
+            run_dir.save_stage_view(&view);
+        }
+    }
+    run_dir.save_view(&response);
+    Some(())
 }
 
 /// Saves the final view of the previous job.
@@ -353,6 +404,16 @@ async fn view(server: &Server, id: &str) -> Option<Value> {
 pub async fn all(out: &CliOutput) -> Vec<Value> {
     let mut views = Vec::new();
     for run_dir in RunDir::of_namespace() {
+        if run_dir.is_pipeline() {
+            let is_interrupted = run_dir.is_unfinished() && !run_dir.is_running();
+            views.extend(run_dir.earlier_views().into_iter().map(|mut view| {
+                if is_interrupted && view["finished"].is_null() {
+                    view["paused"] = Value::Bool(true);
+                }
+                view
+            }));
+            continue;
+        }
         let Some((id, _)) = run_dir.job() else {
             continue;
         };

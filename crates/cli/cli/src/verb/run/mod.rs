@@ -1,4 +1,4 @@
-//! `run`: run a job or sweep and print its result, on the configured server or on an embedded node.
+//! `run`: run a job, sweep or pipeline and print its result, on the configured server or on an embedded node.
 
 mod dependencies;
 mod drive;
@@ -6,9 +6,11 @@ pub mod embedded;
 mod inspect;
 mod interrupt;
 mod passthrough;
+mod pipeline;
 mod reachability;
 mod result;
 mod server_overlap;
+mod session;
 mod unsandboxed;
 
 use std::cell::Cell;
@@ -17,12 +19,10 @@ use std::time::Duration;
 
 use clap::Args;
 use prism_api::routes;
-use prism_local_runs::admission::Admission;
 use prism_local_runs::backend;
 use prism_local_runs::claim::RunClaim;
 use prism_local_runs::digest::digest;
 use prism_local_runs::directory::RunDir;
-use prism_local_runs::node::check_fits;
 use prism_local_runs::superseded;
 use prism_spec::Submission;
 
@@ -32,11 +32,13 @@ use crate::exit::{CliResult, Exit, Failure};
 use crate::output::text::quoted;
 use crate::output::{CliOutput, human};
 use crate::server::Server;
-use crate::settings::Globals;
+use crate::settings::{Globals, Target};
 use crate::spec_file;
 pub use dependencies::resolve_after;
 use drive::RunDriver;
-pub use inspect::{RunAccess, all, has_any, has_run, latest_job, view_of, with_latest_run};
+pub use inspect::{
+    RunAccess, all, has_any, has_run, latest_job, view_of, with_latest_run, with_run_dir,
+};
 pub use interrupt::uncordon_nodes;
 use passthrough::PrintPosition;
 pub use prism_local_runs::failed_dependency::rejected_view;
@@ -46,14 +48,16 @@ pub use result::add_last_lines;
 pub use server_overlap::{
     note_hidden_local_runs, note_later_run, reject_ambiguous_names, suggest_local_id,
 };
+use session::LocalSession;
 
-/// Run a job, sweep, script or command and print its result; needs no server.
+/// Run a job, sweep, pipeline, script or command and print its result; needs no server.
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Examples:
   prismctl run examples/digits/sweep.yaml
   prismctl run examples/digits/sweep.yaml -o json > result.json
   prismctl run examples/hello-job/job.yaml
+  prismctl run pipeline.yaml --dry-run
   prismctl run --file data.csv --env SEED=3 fit.py data.csv
   prismctl run --file fit.py -- python3 fit.py
 
@@ -69,17 +73,36 @@ Any other change to the job file or uploaded files starts a new run. Volume
 contents are not compared. A new run also starts if a dependency has run again,
 or if a later run with the same name may have overwritten this run's files.
 
+A pipeline runs only the tasks that are not cached, and prints why each stage
+ran. The outputs of its final stages are downloaded.
+
 Exit codes: 0 success, 1 failure, 3 some tasks failed, 130 interrupted (and
 saved), 141 a single command was cancelled because its output pipe closed.")]
 pub struct RunArgs {
     #[command(flatten)]
     what: SubmissionArgs,
-    /// Start a new run instead of resuming an unfinished one
+    /// Start a new run instead of resuming an unfinished one; a pipeline also ignores its cache
     #[arg(long)]
     new: bool,
+    /// Upload a pipeline's files and build its images, but only print which stages would run and why
+    #[arg(long)]
+    dry_run: bool,
     /// Run on this machine even if a server is configured
     #[arg(long)]
     local: bool,
+}
+
+impl RunArgs {
+    /// The server to try first.
+    fn target(&self, globals: &Globals, out: &CliOutput) -> Result<Option<Target>, Failure> {
+        if globals.explicit_timeout().is_some() {
+            out.note(job::TIMEOUT_NOTE);
+        }
+        match self.local {
+            true => Ok(None),
+            false => crate::server_startup::target(globals),
+        }
+    }
 }
 
 /// Runs the work on the configured server, or else locally.
@@ -95,6 +118,16 @@ pub fn run(args: &RunArgs, globals: &Globals, out: &CliOutput) -> CliResult {
     // Only an embedded node needs worker threads. Waking them for each request would slow down a
     // short run on a server.
     let single_threaded = crate::build_runtime(tokio::runtime::Builder::new_current_thread())?;
+    if let Some(file) = args.what.pipeline(out)? {
+        let tried = Box::pin(pipeline::try_server(file, args, globals, out));
+        return match crate::run_to_completion(single_threaded, tried)? {
+            Break(exit) => Ok(exit),
+            Continue(file) => {
+                let local = Box::pin(pipeline::without_server(file, args, out));
+                crate::run_to_completion(crate::runtime()?, local)
+            }
+        };
+    }
     let done = crate::run_to_completion(single_threaded, try_server(args, globals, out)).and_then(
         |tried| match tried {
             Break(exit) => Ok(exit),
@@ -108,7 +141,7 @@ pub fn run(args: &RunArgs, globals: &Globals, out: &CliOutput) -> CliResult {
 }
 
 /// Whether local runs replace this target, because it is a `prismd dev` that has stopped.
-pub fn is_stopped_dev(target: &crate::settings::Target) -> bool {
+pub fn is_stopped_dev(target: &Target) -> bool {
     !backend::is_remote_only()
         && target.is_implicit_dev()
         && !crate::context::is_listening_locally(&target.api)
@@ -131,13 +164,11 @@ async fn try_server(
     if submission.schedule.is_some() {
         return Err(super::schedule::needs_submit());
     }
-    if globals.explicit_timeout().is_some() {
-        out.note(job::TIMEOUT_NOTE);
+    if args.dry_run {
+        let why = "--dry-run applies only to pipeline files; nothing was run";
+        return Err(Failure::usage(why));
     }
-    let target = match args.local {
-        true => None,
-        false => crate::server_startup::target(globals)?,
-    };
+    let target = args.target(globals, out)?;
     let namespace = target
         .as_ref()
         .and_then(|t| t.namespace.clone())
@@ -176,6 +207,7 @@ async fn without_server(
     out: &CliOutput,
 ) -> CliResult {
     crate::offload_args::make_local(&mut submission.spec, out)?;
+    dependencies::reject_job_inputs(&submission.spec)?;
     let is_independent = submission.spec.after.is_empty();
     let upstream = dependencies::resolve_run(&mut submission, args.new)?;
     let digest = if is_independent {
@@ -209,7 +241,7 @@ async fn without_server(
 /// Whether to resume an unfinished local run. False if the server has done the same work since.
 async fn resumes_locally(
     digest: &str,
-    target: &crate::settings::Target,
+    target: &Target,
     globals: &Globals,
     out: &CliOutput,
 ) -> Result<bool, Failure> {
@@ -377,22 +409,6 @@ async fn until_final(server: &Server, id: &str) -> Result<(), Failure> {
     Ok(())
 }
 
-async fn start_node<'a>(
-    run_dir: &'a RunDir,
-    submission: &'a Submission,
-    out: &CliOutput,
-) -> Result<(embedded::Node, Admission<'a>), Failure> {
-    let machine = backend::capacity(&run_dir.dir);
-    check_fits(&machine, &submission.spec.reserves())?;
-    if let Some(aggregate) = &submission.spec.aggregate_resources {
-        check_fits(&machine, aggregate)?;
-    }
-    let admission = Admission::request(run_dir, &submission.spec, machine, out).await?;
-    let share = admission.share.unwrap_or_default();
-    let node = embedded::start((run_dir.data(), 0), share, Some(submission), out).await?;
-    Ok((node, admission))
-}
-
 async fn run_locally(
     claim: RunClaim,
     submission: &Submission,
@@ -400,23 +416,16 @@ async fn run_locally(
     args: &RunArgs,
     out: &CliOutput,
 ) -> CliResult {
-    let run_dir = &claim.run_dir.clone();
-    let Some((node, mut admission)) = interruptible(start_node(run_dir, submission, out)).await?
-    else {
-        out.note(&resume_message(submission, run_dir));
-        return Ok(Exit::Interrupted);
-    };
-    let (was_unfinished, last) = (run_dir.is_unfinished(), run_dir.job());
-    let unseen = |id: &str| was_unfinished && last.as_ref().is_none_or(|(last, _)| **last <= *id);
-    let (offer, server) = (node.local.publish(run_dir), node.server(out)?);
-    let origin = args.what.origin();
-    let mut position = PrintPosition::default();
-    let run_result = interruptible(async {
-        run_dir.mark_unfinished(&run_arguments())?;
+    let (run_dir, origin) = (&claim.run_dir.clone(), args.what.origin());
+    let starts_anew = args.new || claim.is_spare;
+    let drive = async |mut session: LocalSession<'_>, position: &mut PrintPosition| {
+        let (server, was_unfinished) = (session.server, session.was_unfinished);
+        let last = run_dir.job();
+        let unseen =
+            |id: &str| was_unfinished && last.as_ref().is_none_or(|(last, _)| **last <= *id);
         run_dir.save_sweep(&run_arguments(), &submission.spec);
-
         let driver = RunDriver {
-            server: &server,
+            server,
             submission,
             origin: &origin,
             digest,
@@ -428,98 +437,25 @@ async fn run_locally(
             is_result_unseen: &unseen,
             upstream,
         };
-        let id = driver.start(args.new || claim.is_spare, true).await?;
+        let id = driver.start(starts_anew, true).await?;
         // Record the job immediately: its tasks have started, and an interrupt can arrive at any time.
         run_dir.record_job(&submission.spec.name, &id);
         driver.cancel_others(Some(&id)).await?;
         if let Some((before, _)) = last.as_ref().filter(|(before, _)| *before != id) {
-            inspect::save_earlier_view(run_dir, &server, before).await;
+            inspect::save_earlier_view(run_dir, server, before).await;
         }
-        interrupt::uncordon_nodes(&server).await?;
-        inspect::save_state(run_dir, &server).await;
-        let finished = until_final(&server, &id);
-        admission.wait(&node.local, finished, out).await?;
-        let is_complete = tokio::select! {
-            outcome = driver.until_finished(&id, &mut position) => outcome,
-            () = admission.rebalance(&node.local) => Ok(true),
-            () = run_dir.report_disk_full(out) => Ok(true),
-            () = inspect::save_periodically(run_dir, &server) => Ok(true),
-        };
-        inspect::save_state(run_dir, &server).await;
-        let is_complete = is_complete?;
-        let shown = result::show(&server, (submission, &origin), &id, out).await;
+        let followed = driver.until_finished(&id, position);
+        let is_complete = session
+            .supervise(until_final(server, &id), followed)
+            .await?;
+        let shown = result::show(server, (submission, &origin), &id, out).await;
         shown.map(|exit| downgrade_if_incomplete(exit, is_complete))
-    })
-    .await;
-    if matches!(run_result, Ok(None)) {
-        interruptible(interrupt::stop_and_print(&server, &position, out)).await?;
-    }
-    // A second interrupt skips the graceful shutdown. The data is safe without it.
-    let stopped = interruptible(async {
-        if let Ok(Some(_)) = &run_result {
-            offer.close().await;
-        } else {
-            drop(offer);
-            inspect::save_state(run_dir, &server).await;
-        }
-        node.local.stop().await;
-        Ok(())
-    })
-    .await?;
-    let exit = finish_run(run_dir, claim, run_result, stopped.is_some(), out)?;
-    if exit == Exit::Interrupted {
-        out.note(&resume_message(submission, run_dir));
-    }
-    Ok(stopped.map_or(Exit::Interrupted, |()| exit))
+    };
+    session::with_own_node(claim, &[submission], out, drive).await
 }
 
-/// Records and reports the outcome of a local run. `stopped_cleanly` is whether its node shut down gracefully.
-fn finish_run(
-    run_dir: &RunDir,
-    claim: RunClaim,
-    run_result: Result<Option<Exit>, Failure>,
-    stopped_cleanly: bool,
-    out: &CliOutput,
-) -> CliResult {
-    let host = backend::require()?;
-    let survivors = host.take_survivors(&run_dir.data());
-    survivors.lines().for_each(|line| out.note(line));
-    match run_result {
-        Ok(Some(exit)) => {
-            if stopped_cleanly && let Some(warning) = host.remove_scratch(&run_dir.data()) {
-                out.note(&warning);
-            }
-            if !result::note_if_unread(exit, out) {
-                run_dir.mark_finished()?;
-            }
-            drop(claim);
-            run_dir.prune_interrupted(|removal| out.note(removal));
-            run_dir.prune();
-            Ok(exit)
-        }
-        Ok(None) => {
-            run_dir.prune_interrupted(|removal| out.note(removal));
-            run_dir.prune();
-            Ok(Exit::Interrupted)
-        }
-        Err(e) => {
-            if e.is_quiet() {
-                if !result::note_if_unread(e.exit(), out) {
-                    run_dir.mark_finished()?;
-                }
-            } else if run_dir.job().is_none() && e.reason() == Some(prism_types::Reason::Invalid) {
-                // The job was rejected, so there is nothing to resume.
-                run_dir.mark_finished()?;
-            } else if stopped_cleanly {
-                out.note("the run is saved; repeat the command to resume it");
-            }
-            Err(e)
-        }
-    }
-}
-
-fn resume_message(submission: &Submission, run_dir: &RunDir) -> String {
-    let input = match submission.has_stdin() {
+fn resume_message(has_stdin: bool, run_dir: &RunDir) -> String {
+    let input = match has_stdin {
         true => " the same standard input and",
         false if command_line().any(|word| word.contains("/dev/fd/")) => {
             " the same <(…) in place of /dev/fd/… in"

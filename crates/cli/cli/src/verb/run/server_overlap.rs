@@ -28,7 +28,11 @@ pub fn note_hidden_local_runs(noun: &str, out: &CliOutput) {
     run_dirs.retain(|run_dir| {
         run_dir.is_unfinished() || idle_time(run_dir).is_some_and(|age| age < RECENT)
     });
-    run_dirs.retain(|run_dir| noun == "job" || run_dir.sweep().is_some());
+    run_dirs.retain(|run_dir| match noun {
+        "pipeline" => run_dir.is_pipeline(),
+        "sweep" => run_dir.sweep().is_some(),
+        _ => !run_dir.is_pipeline(),
+    });
     run_dirs.sort_by_cached_key(idle_time);
     let mut seen = std::collections::BTreeSet::new();
     let mut names: Vec<String> = run_dirs
@@ -52,7 +56,7 @@ pub fn note_hidden_local_runs(noun: &str, out: &CliOutput) {
 
 /// Prints a note if a local run is newer than the server's job of the same name.
 pub async fn note_later_run(name: &str, server: &Server, out: &CliOutput) {
-    let Some((local, _)) = RunDir::of_job(name).and_then(|run_dir| run_dir.job()) else {
+    let Some(local) = local_id(name) else {
         return;
     };
     let remote = server.call(routes::JobGet.at(name)).await;
@@ -65,7 +69,7 @@ pub async fn note_later_run(name: &str, server: &Server, out: &CliOutput) {
 }
 
 fn local_id(name: &str) -> Option<String> {
-    Some(RunDir::of_job(name)?.job()?.0)
+    RunDir::of_job(name)?.job_id(name)
 }
 
 /// Appends the ID of the local run with this name to a server error. There is no automatic fallback

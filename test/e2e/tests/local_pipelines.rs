@@ -1,0 +1,69 @@
+//! Tests `prismctl run` with a pipeline file and no server.
+
+use prism_e2e::TestEnv;
+use prism_test_kit::assert_contains;
+use serde_json::Value;
+
+/// Writes a pipeline whose last stage runs `evaluate` on the sum of three numbers.
+fn write_pipeline(env: &TestEnv, evaluate: &str) -> String {
+    let text = format!(
+        "\
+pipeline: sums
+stages:
+  - job: prepare
+    array: 3
+    command: echo {{index}} > number
+    outputs: [number]
+  - job: add
+    inputs: [{{job: prepare, at: numbers}}]
+    command: echo $(( $(cat numbers/1/number) + $(cat numbers/2/number) )) > sum
+    outputs: [sum]
+  - job: evaluate
+    inputs: [{{job: add, at: total}}]
+    command: {evaluate}
+    outputs: [report]
+"
+    );
+    env.write("pipeline.yaml", text)
+}
+
+fn states(run: &Value) -> Vec<&str> {
+    let stages = run["stages"].as_array().expect("a run has stages");
+    Vec::from_iter(stages.iter().filter_map(|stage| stage["status"].as_str()))
+}
+
+#[test]
+fn a_fixed_stage_is_the_only_one_that_runs_again() {
+    let env = TestEnv::new();
+    let file = write_pipeline(&env, "echo no model >&2; exit 7");
+    let failed = env.ctl(&["run", &file, "-o", "json"]).expect(1);
+    assert_eq!(states(&failed.json()), ["COMPLETED", "COMPLETED", "FAILED"]);
+    assert_contains!(failed.stderr, "stage evaluate failed");
+    assert_contains!(failed.stderr, "no model");
+
+    write_pipeline(&env, "cat total/sum | tee report");
+    let plan = env.ctl(&["run", &file, "--dry-run", "-o", "json"]);
+    let plan = plan.expect(0).json();
+    assert_eq!(states(&plan), ["CACHED", "CACHED", "WAITING"]);
+    let fixed = env.ctl(&["run", &file, "-o", "json"]).expect(0).json();
+    assert_eq!(states(&fixed), ["CACHED", "CACHED", "COMPLETED"]);
+    let job = fixed["stages"][2]["job"].as_str().expect("it ran");
+    let report = env
+        .work()
+        .join(format!("prism-outputs/evaluate-{job}/report"));
+    assert_eq!(std::fs::read_to_string(report).expect("a report"), "3\n");
+
+    let unchanged = env.ctl(&["run", &file, "-o", "json"]).expect(0).json();
+    assert_eq!(states(&unchanged), ["CACHED"; 3]);
+    assert_eq!(env.ctl(&["logs", "evaluate"]).expect(0).stdout, "3\n");
+    let listed = env.ctl(&["pipeline", "ls", "-o", "ndjson"]).expect(0);
+    assert_eq!(listed.stdout.lines().count(), 3);
+}
+
+#[test]
+fn a_job_that_reads_a_separate_run_is_told_to_use_a_pipeline() {
+    let env = TestEnv::new();
+    let text = "job: fit\ncommand: [ls]\ninputs: [{job: prepare, at: data}]\n";
+    let refused = env.ctl(&["run", &env.write("job.yaml", text)]).expect(2);
+    assert_contains!(refused.stderr, "pipeline");
+}

@@ -1,5 +1,6 @@
-//! Settings for the node's volumes, devices, image registries and output bucket.
+//! Settings for the node's volumes, devices, GPUs, image registries and output bucket.
 
+use std::collections::BTreeMap;
 use std::os::unix::fs::FileTypeExt;
 use std::path::PathBuf;
 
@@ -9,9 +10,11 @@ use prism_types::{Bytes, Name};
 
 use crate::help;
 
-pub(crate) const FILE_KEYS: [&str; 11] = [
+pub(crate) const FILE_KEYS: [&str; 13] = [
     "volume",
     "device",
+    "gpu_model",
+    "gpu_memory",
     "egress_proxy",
     "registries",
     "registry_mirror",
@@ -47,6 +50,14 @@ pub(crate) struct OfferArgs {
     )]
     #[arg(help_heading = help::TASKS)]
     device: Vec<String>,
+    /// Report this model for all GPUs, or for the one with this index; can be repeated [default: detected]
+    #[arg(long, global = true, env = "PRISM_GPU_MODEL", value_delimiter = ',')]
+    #[arg(value_name = "[INDEX=]NAME", help_heading = help::TASKS)]
+    gpu_model: Vec<String>,
+    /// Report this memory size for all GPUs, or for the one with this index; can be repeated [default: detected]
+    #[arg(long, global = true, env = "PRISM_GPU_MEMORY", value_delimiter = ',')]
+    #[arg(value_name = "[INDEX=]SIZE", help_heading = help::TASKS)]
+    gpu_memory: Vec<String>,
     /// Send the internet traffic of sandboxed work through this HTTP proxy; `env` uses HTTPS_PROXY and HTTP_PROXY [default: none]
     #[arg(long, global = true, env = "PRISM_EGRESS_PROXY", value_name = "URL")]
     #[arg(hide_env_values = true, help_heading = help::TASKS)]
@@ -130,6 +141,56 @@ pub(crate) fn parse_named_path(
     Ok((name.parse().map_err(|e| invalid(&e))?, path, file_type))
 }
 
+/// An invalid value of `--gpu-model` or `--gpu-memory`.
+#[derive(Debug, thiserror::Error)]
+#[error("{flag} {text}: expected {expected}, once for each GPU")]
+struct GpuSettingError {
+    flag: &'static str,
+    text: String,
+    expected: &'static str,
+}
+
+/// Parses `[INDEX=]VALUE` entries.
+fn by_gpu<T>(
+    (flag, expected): (&'static str, &'static str),
+    entries: Vec<String>,
+    parse: impl Fn(&str) -> Option<T>,
+) -> Result<BTreeMap<Option<usize>, T>, GpuSettingError> {
+    let mut values = BTreeMap::new();
+    for text in entries {
+        let (index, value) = match text.split_once('=') {
+            Some((index, value)) => (index.trim().parse().ok().map(Some), value),
+            None => (Some(None), text.as_str()),
+        };
+        let entry = index.zip(parse(value.trim()));
+        if entry.is_none_or(|(index, value)| values.insert(index, value).is_some()) {
+            return Err(GpuSettingError {
+                flag,
+                text,
+                expected,
+            });
+        }
+    }
+    Ok(values)
+}
+
+fn set_gpus(
+    offers: &mut OfferConfig,
+    models: Vec<String>,
+    memory: Vec<String>,
+) -> Result<(), GpuSettingError> {
+    let flag = ("--gpu-model", "a name such as A100 or 0=A100");
+    offers.gpu_models = by_gpu(flag, models, |name| {
+        let is_valid = (1..=100).contains(&name.len()) && !name.contains(char::is_control);
+        is_valid.then(|| name.to_owned())
+    })?;
+    let flag = ("--gpu-memory", "a size such as 80Gi or 0=80Gi");
+    offers.gpu_memory = by_gpu(flag, memory, |size| {
+        size.parse().ok().filter(|it: &Bytes| *it >= Bytes::mib(1))
+    })?;
+    Ok(())
+}
+
 pub(crate) fn read(args: OfferArgs, file: OfferArgs) -> Result<OfferConfig, String> {
     let or_file = |from_flags: Vec<String>, from_file| {
         if from_flags.is_empty() {
@@ -165,6 +226,9 @@ pub(crate) fn read(args: OfferArgs, file: OfferArgs) -> Result<OfferConfig, Stri
         }
         offers.devices.entry(name).or_default().push(path);
     }
+    let models = or_file(args.gpu_model, file.gpu_model);
+    let memory = or_file(args.gpu_memory, file.gpu_memory);
+    set_gpus(&mut offers, models, memory).map_err(|why| why.to_string())?;
     offers.registries = Registries::new(
         &or_file(args.registries, file.registries),
         &or_file(args.registry_mirror, file.registry_mirror),

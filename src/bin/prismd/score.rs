@@ -12,7 +12,7 @@ const WEIGHT_MAX: f64 = 100.0;
 #[derive(Debug, Default, clap::Args, serde::Deserialize)]
 #[serde(default)]
 pub(crate) struct ScoreArgs {
-    /// Weights of the node score, each from 0 to 100; a negative pack spreads work; omitted weights keep their defaults; only the leader's apply, so use one value on all servers [default: rtt=1,load=1,queue=0.5,unreliability=4,pack=0.5]
+    /// Weights of the node score, each from 0 to 100; a negative pack spreads work; omitted weights keep their defaults; only the leader's apply, so use one value on all servers [default: rtt=1,load=1,queue=0.5,unreliability=4,pack=0.5,strand=4,fragment=4]
     #[arg(long, global = true, env = "PRISM_SCORE_WEIGHTS")]
     #[arg(value_name = "NAME=WEIGHT,...", help_heading = help::CLUSTER)]
     score_weights: Option<String>,
@@ -37,9 +37,11 @@ fn parse(text: &str) -> Result<ScoreWeights, String> {
             "queue" => (&mut weights.queue, 0.0),
             "unreliability" => (&mut weights.unreliability, 0.0),
             "pack" => (&mut weights.pack, -WEIGHT_MAX),
+            "strand" => (&mut weights.strand, 0.0),
+            "fragment" => (&mut weights.fragment, 0.0),
             _ => {
                 return Err(format!(
-                    "unknown weight {name:?}; use rtt, load, queue, unreliability or pack"
+                    "unknown weight {name:?}; use rtt, load, queue, unreliability, pack, strand or fragment"
                 ));
             }
         };
@@ -63,7 +65,11 @@ mod tests {
 
     #[test]
     fn the_documented_weights_are_the_defaults() {
-        for text in ["", "rtt=1,load=1,queue=0.5,unreliability=4,pack=0.5"] {
+        for text in [
+            "",
+            "rtt=1,load=1,queue=0.5,unreliability=4,pack=0.5",
+            "strand=4,fragment=4",
+        ] {
             assert_eq!(parse(text), Ok(ScoreWeights::default()));
         }
     }

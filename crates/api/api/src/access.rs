@@ -274,6 +274,9 @@ wire! {
         pub fits: bool,
         /// Scheduling score; lower is better.
         pub score: Option<f64>,
+        /// The weighted terms of `score` that are not zero. Absent in responses of older servers.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub score_terms: Option<Vec<crate::ScoreTermView>>,
         /// Why the work does not fit.
         pub reason: Option<String>,
         /// Machine-readable form of `reason`, if there is one.

@@ -404,6 +404,9 @@ wire! {
         pub capacity: Resources,
         /// Resources allocated to work.
         pub allocated: Resources,
+        /// The node's GPUs, if it has any and reports them.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub gpus: Option<Vec<crate::GpuView>>,
         /// Hardware and software; `null` while disconnected.
         pub facts: Option<NodeFactsView>,
         /// Drivers as last reported, sorted by kind. Absent in responses of older servers.

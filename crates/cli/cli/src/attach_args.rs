@@ -44,7 +44,7 @@ pub struct AttachArgs {
     /// Attach this device of the node; may be repeated
     #[arg(long, value_name = "NAME")]
     device: Vec<Name>,
-    /// Run only on nodes with this label: disk=ssd, zone=a,b, rack!=r1 or node.name=n1; may be repeated
+    /// Run only on nodes with this label: disk=ssd, zone=a,b, rack!=r1, node.name=n1, node.gpu.model=A100 or node.gpu.min_memory=40G; may be repeated
     #[arg(long, value_name = "KEY=VALUE", value_parser = constraint)]
     constraint: Vec<Constraint>,
     /// Wait for a suitable node instead of failing if no current node can run the work

@@ -49,6 +49,10 @@ pub struct Weights {
     pub unreliability: f64,
     /// Penalty for capacity left unused. Positive values pack nodes; negative values spread work. Default 0.5.
     pub pack: f64,
+    /// Penalty for using the CPU and memory that a node's free GPUs need. Default 4.
+    pub strand: f64,
+    /// Penalty for taking some of a node's free GPUs and leaving others. Ignored if `pack` is negative. Default 4.
+    pub fragment: f64,
 }
 
 impl Default for Weights {
@@ -59,6 +63,8 @@ impl Default for Weights {
             queue: 0.5,
             unreliability: 4.0,
             pack: 0.5,
+            strand: 4.0,
+            fragment: 4.0,
         }
     }
 }

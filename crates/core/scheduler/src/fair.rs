@@ -31,7 +31,11 @@ pub(crate) fn compute_shares(
     let share_of = |share: &JobAllocation<'_>| {
         let need = share.need();
         let slots_on = |(slot, capacity): (&CandidateNode<'_>, &Resources)| {
-            let task_slots = need.resources.times_in(capacity, 100_000);
+            let limit = match slot.restricted_gpus(&need) {
+                Some((gpus, rules)) => gpus.total(rules).0 / need.resources.gpu.0,
+                None => 100_000,
+            };
+            let task_slots = need.resources.times_in(capacity, limit);
             (task_slots > 0
                 && need
                     .infeasible_reason(slot.node, Some(&slot.view))

@@ -49,6 +49,8 @@ struct NodeRank {
     /// The part of `replicas` that matters more than pressure.
     crowding: u32,
     is_busy: bool,
+    /// Whether the instance would use the CPU or memory beside free GPUs.
+    crowds_gpus: bool,
     replicas: u32,
     score: i64,
     node: NodeId,
@@ -125,9 +127,12 @@ impl<'a> NodeSearch<'a> {
         loop {
             let has_more = self.add_sample(pool);
             let best = self.best(pool);
-            // A borrowed node is used only if every other node has refused.
-            let is_final =
-                |slot: usize| !pool.nodes[slot].is_borrowed() && self.is_even(pool, slot);
+            // A borrowed node, or the capacity beside free GPUs, is used only after every node was compared.
+            let is_final = |slot: usize| {
+                !pool.nodes[slot].is_borrowed()
+                    && !pool.crowds_gpus(slot, self.need.resources)
+                    && self.is_even(pool, slot)
+            };
             if !has_more || best.is_some_and(is_final) {
                 return best;
             }
@@ -256,6 +261,7 @@ impl<'a> NodeSearch<'a> {
                 _ => replicas.min(1),
             },
             is_busy: self.need.is_workload && candidate.view.utilization.is_busy(),
+            crowds_gpus: pool.crowds_gpus(slot, self.need.resources),
             replicas,
             score: (pool.score(slot, self.need.resources).total() * 1e9) as i64,
             node: candidate.node.record().id,
@@ -267,6 +273,7 @@ impl<'a> NodeSearch<'a> {
         // The fullest machine comes first, so that the others can become idle.
         NodeRank {
             crowding: 0,
+            crowds_gpus: false,
             replicas: 0,
             score: i64::try_from(candidate.free.memory.0).unwrap_or(i64::MAX),
             ..rank

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use prism_state::{Job, Preemption};
-use prism_types::{Name, Resources};
+use prism_types::{MilliGpu, Name, Resources};
 
 use crate::pool::{CandidatePool, PlacementNeeds};
 use crate::workload_share::amounts;
@@ -35,6 +35,8 @@ impl Preemptor<'_> {
 /// A lower-priority job on one node.
 struct VictimJob<'a> {
     job: &'a Job,
+    /// The resources that stopping one task is sure to free for the preemptor.
+    frees: Resources,
     /// Tasks that are neither stopping nor chosen.
     running: u32,
     chosen: u32,
@@ -111,7 +113,8 @@ impl<'a> NodeVictims<'a> {
         if candidate.claimed.is_some() || !candidate.suits(&preemptor.need) {
             return None;
         }
-        let (mut capacity, mut jobs) = (candidate.free, Vec::new());
+        let mut capacity = candidate.usable(&preemptor.need, candidate.free);
+        let mut jobs = Vec::new();
         for (id, task_slots) in candidate.node.slots().iter().rev() {
             let Some(job) = state.job(*id) else { continue };
             let stopping = match job.record().cancel {
@@ -120,10 +123,17 @@ impl<'a> NodeVictims<'a> {
                     .preempting(candidate.node.record().id, *id)
                     .min(*task_slots),
             };
-            capacity = capacity.plus(job.task_resources(), stopping);
+            let mut frees = *job.task_resources();
+            if let Some((gpus, rules)) = candidate.restricted_gpus(&preemptor.need)
+                && !gpus.is_within(&job.spec().attached.placement, rules)
+            {
+                frees.gpu = MilliGpu::NONE;
+            }
+            capacity = capacity.plus(&frees, stopping);
             if preemptor.outranks(pool, job) {
                 jobs.push(VictimJob {
                     job,
+                    frees,
                     running: task_slots - stopping,
                     chosen: 0,
                 });
@@ -147,13 +157,13 @@ impl<'a> NodeVictims<'a> {
             let missing = need.minus(&capacity, 1);
             let n = (0..eligible.len())
                 .filter(|n| running[*n] > 0)
-                .min_by_key(|n| shortfall(&missing, eligible[*n].job.task_resources()))?;
+                .min_by_key(|n| shortfall(&missing, &eligible[*n].frees))?;
             running[n] -= 1;
-            capacity = capacity.plus(eligible[n].job.task_resources(), 1);
+            capacity = capacity.plus(&eligible[n].frees, 1);
             victims.push(n);
         }
         victims.retain(|n| {
-            let without = capacity.minus(eligible[*n].job.task_resources(), 1);
+            let without = capacity.minus(&eligible[*n].frees, 1);
             let is_spared = need.fits(&without);
             if is_spared {
                 capacity = without;
@@ -171,7 +181,7 @@ impl<'a> NodeVictims<'a> {
         let (mut capacity, mut end) = (self.capacity, 0);
         while !need.fits(&capacity) {
             for victim in classes.next()? {
-                capacity = capacity.plus(victim.job.task_resources(), victim.running);
+                capacity = capacity.plus(&victim.frees, victim.running);
                 end += 1;
             }
         }
@@ -183,7 +193,7 @@ impl<'a> NodeVictims<'a> {
             let victim = &mut self.jobs[*n];
             victim.running -= 1;
             victim.chosen += 1;
-            self.capacity = self.capacity.plus(victim.job.task_resources(), 1);
+            self.capacity = self.capacity.plus(&victim.frees, 1);
         }
         self.capacity = self.capacity.minus(need, 1);
         self.freed += 1;

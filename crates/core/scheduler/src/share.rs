@@ -94,7 +94,7 @@ impl<'a> JobAllocation<'a> {
     /// tasks assigned.
     pub fn grant_slots(
         &mut self,
-        pool: &mut CandidatePool<'_>,
+        pool: &mut CandidatePool<'a>,
         node_index: usize,
         offered: u32,
     ) -> u32 {

@@ -143,9 +143,9 @@ fn preempt_for(pool: &mut CandidatePool<'_>, share: &JobAllocation<'_>, missing:
 }
 
 /// Grants a job up to `limit` more concurrency slots. A failed task goes to a different node if one has capacity.
-fn grant_slots(
-    pool: &mut CandidatePool<'_>,
-    share: &mut JobAllocation<'_>,
+fn grant_slots<'a>(
+    pool: &mut CandidatePool<'a>,
+    share: &mut JobAllocation<'a>,
     limit: u32,
     task_budget: &mut u32,
 ) {
@@ -158,9 +158,9 @@ fn grant_slots(
     }
 }
 
-fn grant_slots_once(
-    pool: &mut CandidatePool<'_>,
-    share: &mut JobAllocation<'_>,
+fn grant_slots_once<'a>(
+    pool: &mut CandidatePool<'a>,
+    share: &mut JobAllocation<'a>,
     limit: u32,
     task_budget: &mut u32,
 ) {
@@ -175,7 +175,7 @@ fn grant_slots_once(
         }
         let task_slots = need
             .resources
-            .times_in(pool.nodes[node_index].free_for(need.claimant), more);
+            .times_in(&pool.nodes[node_index].room_for(&need), more);
         let before = share.task_slots;
         let tasks = share.grant_slots(pool, node_index, task_slots);
         *task_budget = task_budget.saturating_sub(tasks);
@@ -203,7 +203,9 @@ fn prefetch(pool: &mut CandidatePool<'_>, share: &mut JobAllocation<'_>, task_bu
             .need()
             .infeasible_reason(target.node, Some(&target.view))
             .is_none();
+        // A queued task could lose its kind of GPU to other work, and would then wait on the node.
         if !fits
+            || target.restricted_gpus(&share.need()).is_some()
             || is_preempted_on(pool, share, node_index)
             || target.awaited_by.is_some()
             || !target.is_available_to(share.need().claimant)

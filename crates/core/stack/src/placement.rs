@@ -150,5 +150,6 @@ fn check_constraints(
 }
 
 fn excludes(a: &Constraint, b: &Constraint) -> bool {
-    !a.negated && !a.values.iter().any(|value| b.matches(Some(value)))
+    // One node can have several kinds of GPU.
+    !a.is_for_gpus() && !a.negated && !a.values.iter().any(|value| b.matches(Some(value)))
 }

@@ -22,6 +22,9 @@ pub struct NodeOffers {
     /// The largest GPU request that one task can get. Set while sandboxes or another node on the
     /// same host hold shares, so that not all free capacity is available in one piece.
     pub gpu_piece: Option<MilliGpu>,
+    /// The model and memory of each GPU. The legacy formats drop them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub gpu_devices: Vec<GpuDevice>,
     /// Upload progress, if the node has an output bucket.
     pub bucket: Option<BucketState>,
     /// Directories offered by the operator.
@@ -76,6 +79,58 @@ pub struct NodeOffers {
     pub lacks_host_image: bool,
 }
 
+/// One GPU of a node.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct GpuDevice {
+    /// The product name, if the driver or the operator gives one.
+    pub model: Option<String>,
+    /// The total memory, if the driver or the operator gives it.
+    pub memory: Option<Bytes>,
+    /// The share in use that the leader cannot derive: that of runs which could have taken another
+    /// kind of GPU, and of other nodes on the same host. Only a node with mixed GPUs reports it.
+    #[serde(skip_serializing_if = "MilliGpu::is_none")]
+    pub held: MilliGpu,
+}
+
+impl GpuDevice {
+    /// Whether no constraint can tell the two GPUs apart.
+    pub fn is_like(&self, other: &Self) -> bool {
+        self.model == other.model && self.memory == other.memory
+    }
+
+    /// Whether the GPUs differ in model or memory.
+    pub fn are_mixed<'a>(devices: impl IntoIterator<Item = &'a Self>) -> bool {
+        let mut devices = devices.into_iter();
+        devices
+            .next()
+            .is_some_and(|first| devices.any(|other| !other.is_like(first)))
+    }
+
+    /// Lists GPUs by kind, such as `2 x Tesla T4 15Gi, 1 x NVIDIA L4 22.4Gi`.
+    pub fn summary(devices: &[Self]) -> String {
+        let mut kinds: Vec<(&Self, usize)> = Vec::new();
+        for device in devices {
+            match kinds.iter_mut().find(|(kind, _)| kind.is_like(device)) {
+                Some((_, count)) => *count += 1,
+                None => kinds.push((device, 1)),
+            }
+        }
+        let describe = |(kind, count): &(&Self, usize)| {
+            let model = kind.model.as_deref().unwrap_or("unknown model");
+            // Rounded down, so that a constraint with the displayed size matches.
+            match kind.memory.map(|size| (u128::from(size.0) * 10) >> 30) {
+                None => format!("{count} x {model} (unknown memory)"),
+                Some(tenths) if tenths.is_multiple_of(10) => {
+                    format!("{count} x {model} {}Gi", tenths / 10)
+                }
+                Some(tenths) => format!("{count} x {model} {}.{}Gi", tenths / 10, tenths % 10),
+            }
+        };
+        kinds.iter().map(describe).collect::<Vec<_>>().join(", ")
+    }
+}
+
 /// The health and capabilities of one driver on a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -109,6 +164,7 @@ impl Default for NodeOffers {
         Self {
             gpus: MilliGpu::NONE,
             gpu_piece: None,
+            gpu_devices: Vec::new(),
             bucket: None,
             volumes: BTreeMap::new(),
             managed_volumes: BTreeMap::new(),

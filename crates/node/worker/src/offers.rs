@@ -23,6 +23,10 @@ pub struct OfferConfig {
     pub volumes: BTreeMap<Name, (PathBuf, bool)>,
     /// Device files.
     pub devices: BTreeMap<Name, Vec<PathBuf>>,
+    /// Overrides the detected model of the GPU with this index on the host. `None` stands for all others.
+    pub gpu_models: BTreeMap<Option<usize>, String>,
+    /// Overrides the detected memory in the same way.
+    pub gpu_memory: BTreeMap<Option<usize>, Bytes>,
     /// The proxy for the traffic of sandboxed work.
     pub egress_proxy: Option<EgressProxy>,
     /// The registries that images are pulled from.
@@ -55,6 +59,8 @@ impl Default for OfferConfig {
         Self {
             volumes: BTreeMap::new(),
             devices: BTreeMap::new(),
+            gpu_models: BTreeMap::new(),
+            gpu_memory: BTreeMap::new(),
             egress_proxy: None,
             registries: Registries::default(),
             image_cache: Bytes(10 << 30),
@@ -147,6 +153,7 @@ pub(crate) fn refresh(shared: &WorkerShared) {
             .map(|(name, files)| (name.clone(), files.len()))
             .collect(),
         gpu_piece: shared.gpus.largest_allocation(),
+        gpu_devices: shared.gpus.devices(),
         bucket: offers.bucket.is_some().then(bucket_state),
         ..NodeOffers::default()
     };
@@ -157,9 +164,19 @@ pub(crate) fn refresh(shared: &WorkerShared) {
     }
 }
 
-/// [`NodeOffers::gpu_piece`], as of the last [`refresh`].
-pub(crate) fn gpu_piece(shared: &WorkerShared) -> Option<MilliGpu> {
-    shared.current_offers.lock().gpu_piece
+/// Whether the offers of the last [`refresh`] show the leader that a run cannot get these GPUs.
+pub(crate) fn reports_gpu_shortage(
+    shared: &WorkerShared,
+    wanted: MilliGpu,
+    rules: &prism_spec::PlacementRules,
+) -> bool {
+    let offers = shared.current_offers.lock();
+    let accepted = || offers.gpu_devices.iter().filter(|it| rules.accepts_gpu(it));
+    let free: u32 = accepted()
+        .map(|it| MilliGpu::ONE.0.saturating_sub(it.held.0))
+        .sum();
+    offers.gpu_piece.is_some_and(|piece| wanted > piece)
+        || accepted().count() < offers.gpu_devices.len() && wanted.0 > free
 }
 
 /// Announces the volumes that starts create, at a limited rate: each greeting lists all volumes.

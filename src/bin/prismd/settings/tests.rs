@@ -83,6 +83,9 @@ fn docker_is_off_unless_a_setting_enables_it() {
 fn unusable_workload_settings_are_refused_by_name() {
     for line in [
         "--score-weights load=-1",
+        "--gpu-model first=A100",
+        "--gpu-model A100,T4",
+        "--gpu-memory 80",
         "--grpc 50051",
         "--docker-host tcp://127.0.0.1:1",
         "--allow-privileged",

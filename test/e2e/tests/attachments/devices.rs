@@ -35,6 +35,23 @@ prismctl run --gpu 1 -- 'echo cuda > /proc/$$/task/$$/comm'; fails Read-only pri
 }
 
 #[test]
+fn work_gets_a_gpu_of_the_model_and_size_that_it_asks_for() {
+    on_machine_as(
+        super::AS_ROOT,
+        NVIDIA,
+        r#"mkdir tools; printf '#!/bin/sh\necho "0, GPU-a, 81920, NVIDIA A100-SXM4-80GB"; echo "1, GPU-b, [N/A], Tesla T4"\n' > tools/nvidia-smi
+chmod +x tools/nvidia-smi; PATH=$PWD/tools:$PATH
+server --gpu-memory 1=15Gi
+listed() { prismctl node ls | grep '1 x NVIDIA A100-SXM4-80GB 80Gi, 1 x Tesla T4 15Gi'; }; soon listed
+gets() { prismctl run --gpu 1 "$@" -- 'echo /dev/nvidia?'; }
+same "$(gets --constraint node.gpu.min_memory=40G)" /dev/nvidia0
+same "$(gets --constraint node.gpu.model=t4)" /dev/nvidia1
+same "$(gets)" /dev/nvidia1
+fails 'has no GPU with node.gpu.model=A10' gets --constraint node.gpu.model=A10"#,
+    );
+}
+
+#[test]
 fn amd_gpus_are_detected_among_other_graphics_devices() {
     on_machine(
         AMD,

@@ -396,6 +396,8 @@ fn listing(nodes: &[NodeView]) -> Table {
         ("system", Column::Extra),
         ("drivers", Column::Extra),
         ("pool", Column::IfUsed),
+        ("gpu", Column::IfUsed),
+        ("gpu model", Column::IfUsed),
     ]);
     let now = now();
     for n in nodes {
@@ -418,6 +420,11 @@ fn listing(nodes: &[NodeView]) -> Table {
             n.facts.as_ref().map_or(String::new(), |f| f.os.clone()),
             drivers.join(", "),
             n.pool.as_ref().map(ToString::to_string).unwrap_or_default(),
+            match n.capacity.gpu.is_none() {
+                true => String::new(),
+                false => format!("{}/{}", n.allocated.gpu, n.capacity.gpu),
+            },
+            n.gpu_summary(),
         ]);
     }
     t
@@ -496,6 +503,16 @@ fn print_node(response: &Value, out: &CliOutput) -> Result<(), Failure> {
     out.doc(response, || fields(&n, now()))
 }
 
+fn add_gpus(t: &mut Table, n: &NodeView) {
+    if !n.capacity.gpu.is_none() {
+        let (used, all) = (n.allocated.gpu, n.capacity.gpu);
+        t.row(["gpu", &format!("{used} allocated of {all}")]);
+    }
+    if n.gpus.is_some() {
+        t.row(["gpu model", &n.gpu_summary()]);
+    }
+}
+
 fn fields(n: &NodeView, now: TimeMs) -> Table {
     let mut t = Table::fields();
     let labels: Vec<String> = n.labels.iter().map(|(k, v)| format!("{k}={v}")).collect();
@@ -522,6 +539,7 @@ fn fields(n: &NodeView, now: TimeMs) -> Table {
             &format!("{} allocated of {}", human::size(used), human::size(all)),
         ]);
     }
+    add_gpus(&mut t, n);
     let heartbeat = n.last_heartbeat.map_or("never".to_owned(), |at| {
         match human::age(at, now).as_str() {
             "now" => "just now".to_owned(),

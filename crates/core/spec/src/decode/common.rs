@@ -99,6 +99,7 @@ pub(super) fn base(top: &Cursor<'_>, noun: &str) -> Result<JobSpec, SpecError> {
     let mut attached = super::attachments::attachments(top, isolation, None)?;
     attached.offload = Box::new(super::offload::rules(top)?);
     attached.verify = super::offload::verify(top)?;
+    attached.retry_memory = super::retries::memory_step(top, retries)?;
     let env = env(top)?;
     super::models::check(top, &attached, isolation, &env)?;
     attached

@@ -1,7 +1,8 @@
-//! Decodes `retries` and `backoff`.
+//! Decodes `retries`, `backoff` and `retry_memory`.
 
-use prism_types::Millis;
+use prism_types::{Bytes, Millis};
 
+use crate::MemoryStep;
 use crate::cursor::Cursor;
 use crate::error::SpecError;
 use crate::fields::{Field, fields, nested};
@@ -30,6 +31,13 @@ pub(super) const FIELDS: &[Field] = fields! {
     "backoff.jitter", "retries.jitter" in [Job, Sweep] {
         type: "number", default: "`0.2`", schema: json!({"type": "number", "minimum": 0, "maximum": 1}),
     }
+    /// Raises `resources.memory` for the retries of tasks that were killed for memory. Those retries start after the job's other tasks have finished.
+    /// Needs `retries`.
+    "retry_memory" in [Job] { type: "object", default: "none", schema: object() }
+    /// Multiplier for the memory limit of each retry, 1.1 to 10.
+    "retry_memory.factor" in [Job] { type: "number", default: "`2`", schema: json!({"type": "number", "minimum": 1.1, "maximum": 10}) }
+    /// Highest memory limit. The limit also stops at the size of the largest node and at the namespace's quota.
+    "retry_memory.max" in [Job] { type: "size", default: "required", schema: string_or_number() }
     /// Fails the job and cancels its remaining tasks when more than this many tasks have failed after all retries.
     "max_failures" in [Job, Sweep] { type: "integer", default: "no limit", schema: count(0, u32::MAX) }
 };
@@ -56,6 +64,29 @@ pub(super) fn retries(top: &Cursor<'_>) -> Result<(u32, Backoff), SpecError> {
     )?;
     read_backoff(&c, "max_delay", &mut backoff)?;
     Ok((c.require("max")?.count(0, JobSpec::RETRIES_MAX)?, backoff))
+}
+
+pub(super) fn memory_step(top: &Cursor<'_>, retries: u32) -> Result<Option<MemoryStep>, SpecError> {
+    let Some(table) = top.get("retry_memory") else {
+        return Ok(None);
+    };
+    table.check_fields("a table of factor and max", nested("retry_memory"))?;
+    let factor = table.optional("factor", |c| c.number(1.1, 10.0))?;
+    let written = table.require("max")?;
+    let max: Bytes = written.parse("a size such as 16Gi")?;
+    let first = super::resources::resources(top)?.memory;
+    if max < first {
+        return Err(written.error(format!(
+            "{max} is less than `resources.memory`: expected at least {first}"
+        )));
+    }
+    if retries == 0 {
+        return Err(table.error("the job has no retries: add `retries`, such as `retries: 3`"));
+    }
+    Ok(Some(MemoryStep {
+        percent: (factor.unwrap_or(2.0) * 100.0).round() as u32,
+        max,
+    }))
 }
 
 fn read_backoff(table: &Cursor<'_>, max_key: &str, backoff: &mut Backoff) -> Result<(), SpecError> {

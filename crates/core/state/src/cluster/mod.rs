@@ -8,6 +8,7 @@ pub(crate) mod command;
 pub(crate) mod conditions;
 pub(crate) mod decide;
 pub(crate) mod fit;
+pub(crate) mod gpu_fit;
 pub(crate) mod guest_fit;
 pub(crate) mod health;
 pub(crate) mod history;

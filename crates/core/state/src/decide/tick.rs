@@ -2,12 +2,11 @@
 
 use std::sync::Arc;
 
-use prism_types::TaskState;
-
 use super::draft::ChangeBuilder;
 use crate::cluster::decide::drain;
 use crate::instances::decide::instance;
 use crate::jobs::decide::finish_sweep;
+use crate::jobs::decide::memory_step::DueRetries;
 use crate::{AccessChange, ClusterChange, RemovedKind, RemovedRecord, Reply};
 
 /// Maximum number of timers of each kind per tick.
@@ -16,6 +15,7 @@ const TIMERS_PER_TICK: usize = 20_000;
 pub(crate) fn tick(d: &mut ChangeBuilder<'_>) -> Reply {
     let index = &d.state.index;
     let now = d.now;
+    let mut retries = DueRetries::default();
     for (_, job, task) in index
         .jobs
         .retry_timers
@@ -23,12 +23,7 @@ pub(crate) fn tick(d: &mut ChangeBuilder<'_>) -> Reply {
         .take_while(|(at, ..)| *at <= now)
         .take(TIMERS_PER_TICK)
     {
-        let Some(job) = d.job(*job) else { continue };
-        if let Some(cell) = job.cell(*task)
-            && cell.state == TaskState::Retrying
-        {
-            job.set(*task, cell.queued());
-        }
+        retries.requeue(d, *job, *task);
     }
     let timers = index.instances.timers.iter();
     for (_, id) in timers

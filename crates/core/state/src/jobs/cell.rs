@@ -53,9 +53,22 @@ impl Cell {
         self.is_placed().then(|| self.node())?
     }
 
-    /// When a `RETRYING` task is due.
+    /// When a `RETRYING` task is due, unless it waits for a higher memory limit.
     pub fn due(&self) -> Option<TimeMs> {
-        (self.state == TaskState::Retrying).then_some(TimeMs(self.slot))
+        (self.state == TaskState::Retrying && !self.awaits_memory()).then_some(TimeMs(self.slot))
+    }
+
+    /// Whether the task's retry waits, without a timer, until the job's memory limit can be raised.
+    pub fn awaits_memory(&self) -> bool {
+        self.state == TaskState::Retrying && self.slot == NO_NODE
+    }
+
+    /// Postpones a retry until the job's memory limit can be raised.
+    pub(crate) fn awaiting_memory(self) -> Self {
+        Self {
+            slot: NO_NODE,
+            ..self
+        }
     }
 
     /// Whether the task is `ASSIGNED` or `RUNNING`.

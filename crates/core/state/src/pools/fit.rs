@@ -86,7 +86,10 @@ impl State {
 
 fn unmet_constraint(pool: &PoolRecord, attached: &Attachments) -> Option<String> {
     let (spec, constraints) = (&pool.spec, attached.placement.constraints.iter());
-    let mut checkable = constraints.filter(|constraint| constraint.key != "node.arch");
+    // The architecture and the kind of GPU are known only once a machine has joined.
+    let has_gpus = !spec.machine.gpu.is_none();
+    let mut checkable =
+        constraints.filter(|it| !(it.key == "node.arch" || has_gpus && it.is_for_gpus()));
     let unmet = checkable.find(|c| !c.matches(spec.labels.get(&c.key).map(String::as_str)))?;
     Some(format!("does not meet the constraint {unmet}"))
 }

@@ -319,9 +319,12 @@ fn stage_gpus(
         }
         _ => false,
     };
-    let gpus = shared
-        .gpus
-        .reserve_instance(record.id, wanted, has_image && !has_host_base);
+    let gpus = shared.gpus.reserve_instance(
+        record.id,
+        wanted,
+        &record.spec.attached.placement,
+        has_image && !has_host_base,
+    );
     let gpus = gpus
         .map_err(StagingError::Io)?
         .ok_or(StagingError::GpusBusy)?;

@@ -191,6 +191,7 @@ impl Worker {
         }
         let single = spec.single_instance;
         self.shared.entered_tasks.add_job(job, &spec);
+        self.update_time_limit(job, &spec);
         self.jobs.insert(job, spec);
         self.stop_unlinked_tasks();
         if single {
@@ -199,6 +200,23 @@ impl Worker {
         let adopted: Vec<TaskRef> = self.queue.running().filter(|t| t.job == job).collect();
         for task in adopted {
             self.watch_metrics(task);
+        }
+    }
+
+    /// Applies the time limit of `job update` to the tasks that the runtime already has. After a
+    /// restart the previous spec is unknown, and repeating a limit changes nothing.
+    fn update_time_limit(&self, job: JobId, spec: &prism_spec::JobSpec) {
+        let is_updated = spec.labels.contains_key(prism_spec::REVISION_LABEL) && !spec.time_counts;
+        let previous = self.jobs.get(&job);
+        if !is_updated || previous.is_some_and(|it| it.timeout == spec.timeout) {
+            return;
+        }
+        let running = self.queue.running().filter(|task| task.job == job);
+        let ids: Vec<RunId> = running.map(RunId::task).collect();
+        if !ids.is_empty()
+            && let Err(e) = self.shared.runtime.set_time_limit(&ids, spec.timeout)
+        {
+            tracing::warn!(%job, error = %e, "running tasks keep the time limit that they started with");
         }
     }
 
@@ -329,12 +347,12 @@ impl Worker {
         let jobs = &self.jobs;
         let lacks_gpu = |spec: &Arc<prism_spec::JobSpec>| {
             let (gpus, wanted) = (&self.shared.gpus, spec.resources.gpu);
-            // A task that would have to wait for GPUs held by sandboxes is returned instead, once
-            // the leader knows why.
+            let rules = &spec.attached.placement;
+            // A task that would have to wait for GPUs held by sandboxes, or for its kind of GPU, is
+            // returned instead, once the leader knows why.
             spec.has_gpus()
-                && gpus.select(wanted).is_none()
-                && crate::offers::gpu_piece(&self.shared)
-                    .is_none_or(|available| wanted <= available)
+                && gpus.select(wanted, rules).is_none()
+                && !crate::offers::reports_gpu_shortage(&self.shared, wanted, rules)
         };
         let may_start = |job: &JobId| {
             let has_failed = self.unrecorded_failures.iter().any(|task| task.job == *job);

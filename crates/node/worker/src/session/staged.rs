@@ -201,11 +201,11 @@ impl Worker {
                 "a secret's `host` needs a sandbox, but this node cannot create one".to_owned(),
             ));
         }
-        match self
-            .shared
-            .gpus
-            .assign(spec.resources_of(task.index).gpu, &mut launch)
-        {
+        match self.shared.gpus.assign(
+            spec.resources_of(task.index).gpu,
+            &spec.attached.placement,
+            &mut launch,
+        ) {
             Ok(true) => Ok(launch),
             Ok(false) => Err(RuntimeError::Busy(String::new())),
             Err(e) => Err(RuntimeError::Unavailable(format!(

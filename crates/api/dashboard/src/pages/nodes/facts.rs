@@ -59,6 +59,9 @@ pub(super) fn resources(node: &NodeView) -> Facts {
             unit_meter(allocated.gpu.0, capacity.gpu.0),
         );
     }
+    if node.gpus.is_some() {
+        facts = facts.text("GPU models", node.gpu_summary());
+    }
     let Some(readings) = &node.readings else {
         return facts;
     };

@@ -121,6 +121,9 @@ fn view(control: &Control, state: &State, node: &Node) -> NodeView {
         pool: record.pool.clone(),
         drain: drain_view(state, node),
         labels: record.offers.public_labels(&record.labels),
+        gpus: Some(&record.offers.gpu_devices)
+            .filter(|devices| !devices.is_empty())
+            .map(|devices| devices.iter().map(Into::into).collect()),
         capacity: record.capacity,
         allocated: node.reserved(),
         readings: live.as_ref().map(|l| readings(&l.readings)),

@@ -248,6 +248,15 @@ pub(crate) fn candidates(found: Explanation) -> Vec<CandidateView> {
             node: n.name,
             fits: true,
             score: Some(score.total()),
+            score_terms: Some(
+                score
+                    .terms()
+                    .map(|(name, value)| prism_api::ScoreTermView {
+                        name: name.to_owned(),
+                        value,
+                    })
+                    .collect(),
+            ),
             reason: None,
             cause: None,
         },
@@ -255,6 +264,7 @@ pub(crate) fn candidates(found: Explanation) -> Vec<CandidateView> {
             node: n.name,
             fits: false,
             score: None,
+            score_terms: None,
             reason: Some(why.message),
             cause: why.cause,
         },

@@ -18,6 +18,7 @@ pub(crate) fn settle(d: &mut ChangeBuilder<'_>) {
         limit_failures(d, id);
         drop_aggregate(d, id);
         release_idle_slots(d, id);
+        super::memory_step::wake_retries(d, id);
         todo.extend(finish_if_done(d, id));
     }
 }

@@ -4,6 +4,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use prism_fs::entries;
+use prism_types::{Bytes, GpuDevice};
+
+use super::describe::model_name;
 
 const AMD_VENDOR: &str = "0x1002";
 
@@ -13,7 +16,13 @@ pub(crate) struct Gpu {
     pub is_nvidia: bool,
     /// Identifies the GPU on this host: a UUID, or its index.
     pub id: String,
+    /// The index among all of the host's GPUs, as in `nvidia-smi`.
+    pub number: usize,
+    pub device: GpuDevice,
 }
+
+/// A device file, the GPU's UUID, and what the driver's files say about it.
+type FoundGpu = (PathBuf, Option<String>, GpuDevice);
 
 fn numbered_devices(dir: &str, prefix: &str) -> Vec<(u32, PathBuf)> {
     let mut all: Vec<_> = entries(Path::new(dir))
@@ -25,7 +34,7 @@ fn numbered_devices(dir: &str, prefix: &str) -> Vec<(u32, PathBuf)> {
 
 /// Lists NVIDIA device files and UUIDs in PCI bus order, like `nvidia-smi`. The minor numbers may
 /// be in a different order.
-fn nvidia() -> Vec<(PathBuf, Option<String>)> {
+fn nvidia() -> Vec<FoundGpu> {
     let gpu_info: Vec<(String, String)> = entries(Path::new("/proc/driver/nvidia/gpus"))
         .filter_map(|(bus, dir)| Some((bus, fs::read_to_string(dir.join("information")).ok()?)))
         .collect();
@@ -60,25 +69,34 @@ fn nvidia() -> Vec<(PathBuf, Option<String>)> {
     files
         .into_iter()
         .map(|(minor, file)| {
-            (
-                file,
-                info_for(minor)
-                    .and_then(|(_, text)| field(text, "GPU UUID:"))
-                    .filter(|id| !id.contains('?')),
-            )
+            let read = |name| info_for(minor).and_then(|(_, text)| field(text, name));
+            let device = GpuDevice {
+                model: read("Model:").and_then(|name| model_name(&name)),
+                ..GpuDevice::default()
+            };
+            let id = read("GPU UUID:").filter(|id| !id.contains('?'));
+            (file, id, device)
         })
         .collect()
 }
 
-fn amd() -> Vec<(PathBuf, Option<String>)> {
-    let is_amd = |minor: &u32| {
-        fs::read_to_string(format!("/sys/class/drm/renderD{minor}/device/vendor"))
-            .is_ok_and(|vendor| vendor.trim() == AMD_VENDOR)
+fn amd() -> Vec<FoundGpu> {
+    let read = |minor: u32, name: &str| {
+        fs::read_to_string(format!("/sys/class/drm/renderD{minor}/device/{name}")).ok()
+    };
+    let is_amd = |minor: &u32| read(*minor, "vendor").is_some_and(|it| it.trim() == AMD_VENDOR);
+    let describe = |minor: u32| GpuDevice {
+        // Only server cards have a product name.
+        model: read(minor, "product_name").and_then(|name| model_name(&name)),
+        memory: read(minor, "mem_info_vram_total")
+            .and_then(|bytes| bytes.trim().parse().ok())
+            .map(Bytes),
+        ..GpuDevice::default()
     };
     numbered_devices("/dev/dri", "renderD")
         .into_iter()
         .filter(|(minor, _)| Path::new("/dev/kfd").exists() && is_amd(minor))
-        .map(|(_, file)| (file, None))
+        .map(|(minor, file)| (file, None, describe(minor)))
         .collect()
 }
 
@@ -94,7 +112,7 @@ pub(crate) fn find() -> Vec<Gpu> {
         &["ROCR_VISIBLE_DEVICES", "HIP_VISIBLE_DEVICES"]
     };
     let visible = variables.iter().find_map(|name| std::env::var(name).ok());
-    let gpu = |(number, (file, id)): (usize, (PathBuf, Option<String>))| {
+    let gpu = |(number, (file, id, device)): (usize, FoundGpu)| {
         let id = id.unwrap_or_else(|| number.to_string());
         let selects = |word: &str| {
             word.parse() == Ok(number) || word.starts_with("GPU-") && id.starts_with(word)
@@ -106,6 +124,8 @@ pub(crate) fn find() -> Vec<Gpu> {
                 file,
                 is_nvidia,
                 id,
+                number,
+                device,
             })
     };
     all.into_iter().enumerate().filter_map(gpu).collect()

@@ -2,6 +2,7 @@
 //! they survive daemon restarts and are shared by all of a user's nodes, including `prismctl run`.
 
 mod cdi;
+pub(crate) mod describe;
 pub(crate) mod driver_files;
 mod find;
 
@@ -13,8 +14,8 @@ pub(crate) use find::{Gpu, find};
 use prism_driver::StagedEnv;
 use prism_fs::entries;
 use prism_runtime::{Image, Isolation, Launch};
-use prism_spec::{ImageRef, InstanceSpec};
-use prism_types::{Env, InstanceId, MilliGpu, RunId};
+use prism_spec::{ImageRef, InstanceSpec, PlacementRules};
+use prism_types::{Env, GpuDevice, InstanceId, MilliGpu, RunId};
 use serde::{Deserialize, Serialize};
 
 use super::StagedInputs;
@@ -31,6 +32,9 @@ struct GpuClaim {
     /// The share of each GPU, in thousandths.
     share: u32,
     is_of_sandbox: bool,
+    /// Whether the run accepts only one kind of this node's GPUs, so that the leader knows which it holds.
+    #[serde(default)]
+    is_of_one_kind: bool,
     /// The data directory of the claiming node, which holds a lock on it while running.
     node: PathBuf,
 }
@@ -52,6 +56,7 @@ impl Gpus {
         if let Some(limit) = config.borrowed.as_ref().and_then(|borrowed| borrowed.gpus) {
             all.truncate(limit as usize);
         }
+        describe::complete(&mut all, &config.offers);
         Self {
             all,
             dir: format!(
@@ -102,8 +107,26 @@ impl Gpus {
             .collect()
     }
 
-    /// Selects GPUs for a request. A fraction goes to the fullest GPU that fits, so that others stay whole.
-    pub(crate) fn select(&self, wanted: MilliGpu) -> Option<Vec<&Gpu>> {
+    /// Describes the GPUs to the leader.
+    pub(crate) fn devices(&self) -> Vec<GpuDevice> {
+        let mut claims = match GpuDevice::are_mixed(self.all.iter().map(|gpu| &gpu.device)) {
+            true => self.live_claims(),
+            false => Vec::new(),
+        };
+        claims.retain(|claim| claim.node != self.node || !claim.is_of_one_kind);
+        let describe = |gpu: &Gpu| {
+            let own = claims.iter().filter(|it| it.files.contains(&gpu.file));
+            GpuDevice {
+                held: MilliGpu(own.map(|claim| claim.share).sum()),
+                ..gpu.device.clone()
+            }
+        };
+        self.all.iter().map(describe).collect()
+    }
+
+    /// Selects GPUs that meet the constraints. A fraction goes to the fullest GPU that fits, so that
+    /// others stay whole. Then the smallest GPU goes first, so that large ones stay free.
+    pub(crate) fn select(&self, wanted: MilliGpu, rules: &PlacementRules) -> Option<Vec<&Gpu>> {
         let claims = self.live_claims();
         let used = |gpu: &Gpu| {
             claims
@@ -115,9 +138,10 @@ impl Gpus {
         let mut free: Vec<&Gpu> = self
             .all
             .iter()
+            .filter(|gpu| rules.accepts_gpu(&gpu.device))
             .filter(|gpu| used(gpu) + wanted.min(MilliGpu::ONE).0 <= MilliGpu::ONE.0)
             .collect();
-        free.sort_by_key(|gpu| std::cmp::Reverse(used(gpu)));
+        free.sort_by_key(|gpu| (std::cmp::Reverse(used(gpu)), gpu.device.memory));
         free.get(..wanted.0.div_ceil(MilliGpu::ONE.0) as usize)
             .map(<[_]>::to_vec)
     }
@@ -152,12 +176,17 @@ impl Gpus {
     }
 
     /// Reserves GPUs for a launch. Returns false if too few are free.
-    pub(crate) fn assign(&self, wanted: MilliGpu, launch: &mut Launch) -> io::Result<bool> {
+    pub(crate) fn assign(
+        &self,
+        wanted: MilliGpu,
+        rules: &PlacementRules,
+        launch: &mut Launch,
+    ) -> io::Result<bool> {
         if wanted.is_none() {
             return Ok(true);
         }
         let has_image = matches!(launch.image, Image::Layers(_));
-        let Some(staged) = self.reserve(&launch.id, wanted, has_image)? else {
+        let Some(staged) = self.reserve(&launch.id, wanted, rules, has_image)? else {
             return Ok(false);
         };
         staged.add_to(launch);
@@ -172,11 +201,12 @@ impl Gpus {
         &self,
         id: InstanceId,
         wanted: MilliGpu,
+        rules: &PlacementRules,
         has_image: bool,
     ) -> io::Result<Option<StagedInputs>> {
         match wanted.is_none() {
             true => Ok(Some(StagedInputs::default())),
-            false => self.reserve(&RunId::sandbox(id), wanted, has_image),
+            false => self.reserve(&RunId::sandbox(id), wanted, rules, has_image),
         }
     }
 
@@ -218,18 +248,20 @@ impl Gpus {
         &self,
         run: &RunId,
         wanted: MilliGpu,
+        rules: &PlacementRules,
         has_image: bool,
     ) -> io::Result<Option<StagedInputs>> {
         super::secrets::ensure_private_dir(&self.dir)?;
         let lock = File::open(&self.dir)?;
         lock.lock()?;
-        let Some(assigned) = self.select(wanted) else {
+        let Some(assigned) = self.select(wanted, rules) else {
             return Ok(None);
         };
         let claim = GpuClaim {
             files: assigned.iter().map(|gpu| gpu.file.clone()).collect(),
             share: wanted.min(MilliGpu::ONE).0,
             is_of_sandbox: run.as_task().is_none(),
+            is_of_one_kind: !rules.spans_gpu_kinds(self.all.iter().map(|gpu| &gpu.device)),
             node: self.node.clone(),
         };
         fs::write(self.dir.join(run.as_str()), serde_json::to_vec(&claim)?)?;

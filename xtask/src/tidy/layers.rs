@@ -15,7 +15,9 @@ const LAYERS: &[&str] = &["core", "interface", "engine", "driver", "service", "c
 const PURE: &[&str] = &[
     "base64",
     "croner",
+    "csv",
     "elsa",
+    "encoding_rs",
     "granit-parser",
     "hex",
     "jiff",

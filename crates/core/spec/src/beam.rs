@@ -51,7 +51,7 @@ impl JobSpec {
             .or_else(|| sweep.seeded_point(index))?;
         let mut task = self.beam_task(runner, &point, index);
         self.fill_env(&mut task, sweep, |name| {
-            value_of(name, runner, &point, index)
+            value_of(name, runner, &point, index, &self.project.flags)
         });
         task.env
             .extend(sweep.seed(index).map(|seed| ("PRISM_SEED", seed)));
@@ -89,7 +89,7 @@ impl JobSpec {
     }
 
     fn beam_task<'a>(&'a self, runner: &'a Runner, point: &Values, index: u32) -> TaskCommand<'a> {
-        let mut task = self.base_task(arguments(runner, point, index));
+        let mut task = self.base_task(arguments(runner, point, index, &self.project.flags));
         add_files(&mut task.files, &runner.files);
         let params = object(point);
         task.env.set("PRISM_RUNNER", &runner.name);
@@ -106,31 +106,58 @@ impl JobSpec {
     }
 }
 
-/// One argument for each parameter, if `placeholder` stands for the whole point.
-fn point_arguments(placeholder: &str, point: &Values) -> Option<Vec<String>> {
-    let prefix = match (get(point, placeholder), placeholder) {
-        (None, ARGS) => "--",
-        (None, ARGS_NO_HYPHENS) => "",
-        _ => return None,
-    };
-    let each = point
-        .iter()
-        .map(|(name, value)| format!("{prefix}{name}={}", unquoted(value)));
-    Some(each.collect())
+/// A parameter as `--NAME=VALUE`. One of the sweep's `flags` is `--NAME` if true, and is left out
+/// if false or null.
+fn option(name: &str, value: &str, flags: &[String]) -> Option<String> {
+    match (flags.iter().any(|flag| flag == name), value) {
+        (true, "false" | "null") => None,
+        (true, "true") => Some(format!("--{name}")),
+        _ => Some(format!("--{name}={}", unquoted(value))),
+    }
+}
+
+/// The arguments that `placeholder` stands for, if it is a flag or the whole point.
+fn point_arguments(placeholder: &str, point: &Values, flags: &[String]) -> Option<Vec<String>> {
+    let own = get(point, placeholder);
+    if flags.iter().any(|flag| flag == placeholder) {
+        let argument = own.and_then(|value| option(placeholder, value, flags));
+        return Some(Vec::from_iter(argument));
+    }
+    let all = point.iter();
+    match (own, placeholder) {
+        (None, ARGS) => Some(
+            all.filter_map(|(name, value)| option(name, value, flags))
+                .collect(),
+        ),
+        (None, ARGS_NO_HYPHENS) => Some(
+            all.map(|(name, value)| format!("{name}={}", unquoted(value)))
+                .collect(),
+        ),
+        _ => None,
+    }
 }
 
 /// The value of the placeholder `{name}` in a beam.
-fn value_of(name: &str, runner: &Runner, point: &Values, index: u32) -> Option<String> {
+fn value_of(
+    name: &str,
+    runner: &Runner,
+    point: &Values,
+    index: u32,
+    flags: &[String],
+) -> Option<String> {
+    if let Some(all) = point_arguments(name, point, flags) {
+        return Some(shell_line::joined(all.into_iter()));
+    }
     match (get(point, name), name) {
         (Some(value), _) => Some(unquoted(value)),
         (None, "index") => Some(index.to_string()),
         (None, "runner") => Some(runner.name.clone()),
-        (None, _) => point_arguments(name, point).map(|all| shell_line::joined(all.into_iter())),
+        (None, _) => None,
     }
 }
 
-fn arguments(runner: &Runner, point: &Values, index: u32) -> Vec<String> {
-    let value = |name: &str| value_of(name, runner, point, index);
+fn arguments(runner: &Runner, point: &Values, index: u32, flags: &[String]) -> Vec<String> {
+    let value = |name: &str| value_of(name, runner, point, index, flags);
     let each = runner
         .command
         .iter()
@@ -139,7 +166,7 @@ fn arguments(runner: &Runner, point: &Values, index: u32) -> Vec<String> {
         let name = template
             .strip_prefix('{')
             .and_then(|rest| rest.strip_suffix('}'));
-        name.and_then(|name| point_arguments(name, point))
+        name.and_then(|name| point_arguments(name, point, flags))
             .unwrap_or_else(|| vec![filled])
     })
     .collect()

@@ -167,6 +167,8 @@ impl JobSpec {
             },
         );
         task_placeholders.extend(matches!(self.work, Work::Map { .. }).then(|| "item".to_owned()));
+        task_placeholders.extend(crate::table::placeholder_names(&self.project.columns));
+        task_placeholders.extend(self.project.columns.iter().cloned());
         let escape = |name: &str| {
             task_placeholders
                 .iter()

@@ -8,6 +8,7 @@ use crate::error::{SpecCause, SpecError, quoted};
 use crate::job::FileSpec;
 use crate::limits;
 use crate::lines::Lines;
+use crate::table::MapTable;
 
 /// The file contents that were read, and the blobs that the spec uses.
 pub(crate) struct BlobCollector {
@@ -205,6 +206,23 @@ pub(crate) fn map_lines(
         return Err(file.at.error(why).with_cause(Some(SpecCause::EmptyList)));
     }
     Ok(lines.shrunk())
+}
+
+/// Parses a map file by column.
+pub(crate) fn map_table(
+    file: &FileDraft,
+    contents: &BTreeMap<String, (u32, Vec<u8>)>,
+) -> Result<MapTable, SpecError> {
+    let name = quoted(&file.path);
+    let Some((_, bytes)) = contents.get(&file.path) else {
+        return Err(file.at.error(format!("{name}: was not read")));
+    };
+    let table = MapTable::read(bytes).map_err(|why| file.at.error(format!("{name}, {why}")))?;
+    if table.rows.is_empty() {
+        let why = format!("{name}: has no rows: expected a header and at least one row");
+        return Err(file.at.error(why).with_cause(Some(SpecCause::EmptyList)));
+    }
+    Ok(table)
 }
 
 /// Splits a list into lines, or at NULs for the output of `find -print0`. Blank text has no items,

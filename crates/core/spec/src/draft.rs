@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use prism_types::Name;
 
-use crate::contents::{BlobCollector, map_lines};
+use crate::contents::{BlobCollector, map_lines, map_table};
 use crate::error::{FieldLocation, SpecError, quoted};
 use crate::job::{FileSpec, JobSpec, TaskSpec, Work};
 use crate::lines::Lines;
 use crate::sweep::{Aggregate, Dimension, Runner, SweepWork};
-use crate::{limits, placeholder};
+use crate::{limits, placeholder, table};
 
 /// Maximum length of a formatted number, in bytes.
 const NUMBER_MAX: usize = 32;
@@ -69,6 +69,8 @@ pub(crate) struct ListedTask {
 pub(crate) enum MapDraft {
     Lines(Lines),
     File(FileDraft),
+    /// A CSV or TSV file with a header.
+    Table(FileDraft),
 }
 
 #[derive(Debug)]
@@ -128,7 +130,7 @@ impl UnresolvedJob {
             let programs = sweep.runners.iter().map(|(_, p)| p).chain(&sweep.aggregate);
             programs.flat_map(Program::all_files).for_each(&mut add);
         }
-        if let WorkDraft::Map(MapDraft::File(file)) = &self.work {
+        if let WorkDraft::Map(MapDraft::File(file) | MapDraft::Table(file)) = &self.work {
             referenced.push((file, limits::LINES_BYTES_MAX as u64));
         }
         let mut seen = BTreeSet::new();
@@ -205,6 +207,11 @@ impl UnresolvedJob {
         let mut spec = self.spec;
         let lines = match self.work {
             WorkDraft::Map(MapDraft::File(ref file)) => Some(map_lines(file, &contents)?),
+            WorkDraft::Map(MapDraft::Table(ref file)) => {
+                let table = map_table(file, &contents)?;
+                spec.project.0.columns = table.columns;
+                Some(table.rows)
+            }
             _ => None,
         };
         let mut store = BlobCollector::new(contents);
@@ -232,17 +239,18 @@ impl UnresolvedJob {
                 let command = store.command(&self.program, &mut files)?;
                 let lines = match map {
                     MapDraft::Lines(lines) => lines,
-                    MapDraft::File(_) => lines.unwrap_or_default(),
+                    MapDraft::File(_) | MapDraft::Table(_) => lines.unwrap_or_default(),
                 };
-                let longest = lines.iter().map(str::len).max().unwrap_or(0);
-                check_command_size(&command, &self.program.at, |name| {
-                    (name == "item").then_some(longest)
-                })?;
+                check_map(&command, &lines, &spec.project.columns, &self.program.at)?;
                 Work::Map { command, lines }
             }
-            WorkDraft::Sweep(draft) => {
-                Work::Sweep(sweep(*draft, &self.program, &mut store, &files)?)
-            }
+            WorkDraft::Sweep(draft) => Work::Sweep(sweep(
+                *draft,
+                &self.program,
+                &mut store,
+                &files,
+                &spec.project.flags,
+            )?),
         };
         check_path_conflicts(&files, &[], &self.program.at)?;
         spec.files = files;
@@ -255,11 +263,32 @@ impl UnresolvedJob {
     }
 }
 
+fn check_map(
+    command: &[String],
+    lines: &Lines,
+    columns: &[String],
+    at: &FieldLocation,
+) -> Result<(), SpecError> {
+    if !columns.is_empty() {
+        table::check_placeholders(command, columns, at)?;
+    }
+    let longest = lines.iter().map(str::len).max().unwrap_or(0);
+    // The values of a row share its length.
+    let share = longest / columns.len().max(1);
+    check_command_size(command, at, |name| {
+        match table::find_column(columns, name) {
+            Some(_) => Some(share),
+            None => (name == "item").then_some(longest),
+        }
+    })
+}
+
 fn sweep(
     draft: SweepDraft,
     sweep_program: &Program,
     store: &mut BlobCollector,
     shared: &[FileSpec],
+    flags: &[String],
 ) -> Result<SweepWork, SpecError> {
     let mut work = draft.work;
     let single = [("main", sweep_program)];
@@ -268,7 +297,7 @@ fn sweep(
     for (name, program) in programs {
         let mut files = store.add_all(&program.files)?;
         let command = store.command(program, &mut files)?;
-        check_placeholders(&command, &work, &program.at)?;
+        check_placeholders(&command, &work, flags, &program.at)?;
         check_reserved_name(shared, &files, "params.json", &program.at)?;
         work.runners.push(Runner {
             name: name.to_owned(),
@@ -293,6 +322,7 @@ fn sweep(
 fn check_placeholders(
     command: &[String],
     work: &SweepWork,
+    flags: &[String],
     at: &FieldLocation,
 ) -> Result<(), SpecError> {
     let parameters = work.parameters();
@@ -301,9 +331,12 @@ fn check_placeholders(
         .plan()
         .map(|plan| plan.optional(&work.space))
         .unwrap_or_default();
+    let is_flag = |name: &str| flags.iter().any(|flag| flag == name);
     for arg in command {
         placeholder::check(arg, &names).map_err(|m| at.error(m))?;
-        if let Some(name) = placeholder::names(arg).find(|name| optional.contains(name)) {
+        if let Some(name) =
+            placeholder::names(arg).find(|name| optional.contains(name) && !is_flag(name))
+        {
             return Err(at.error(format!(
                 "the command uses {{{name}}}, which some points do not set: give it a default (`else` next to `when`, or in `space` for a list), or use {{args}} to pass each point's parameters"
             )));

@@ -7,7 +7,7 @@ use crate::job::{FileSpec, JobSpec, Work};
 use crate::placeholder::fill;
 use crate::points::Point;
 use crate::search::ChosenPoint;
-use crate::shell_line;
+use crate::shell_line::{self, ValueQuoting};
 
 /// The working directory of every task.
 pub const TASK_DIR: &str = "/work";
@@ -73,7 +73,10 @@ impl JobSpec {
             }
             Work::Map { command, lines } => {
                 let line = lines.get(usize::try_from(index).ok()?)?;
-                self.indexed_task(command, index, Some(line))
+                match self.project.columns.is_empty() {
+                    true => self.indexed_task(command, index, Some(line)),
+                    false => self.row_task(command, index, line)?,
+                }
             }
             Work::List { tasks } => {
                 let listed = tasks.get(usize::try_from(index).ok()?)?;
@@ -141,9 +144,19 @@ pub(crate) fn fill_command(
     strict: bool,
     value: impl Fn(&str) -> Option<String> + Copy,
 ) -> Vec<String> {
+    fill_command_as(command, strict, ValueQuoting::Words, value)
+}
+
+/// Like [`fill_command`], with a choice of how shell command lines receive the values.
+pub(crate) fn fill_command_as(
+    command: &[String],
+    strict: bool,
+    quoting: ValueQuoting,
+    value: impl Fn(&str) -> Option<String> + Copy,
+) -> Vec<String> {
     let script_indices: Vec<usize> = shell_line::script_indices(command).collect();
     let fill = |(n, arg): (usize, &String)| match script_indices.contains(&n) {
-        true => shell_line::fill(arg, strict, value),
+        true => shell_line::fill(arg, strict, quoting, value),
         false => fill(arg, strict, value),
     };
     command.iter().enumerate().map(fill).collect()

@@ -12,7 +12,10 @@ impl JobSpec {
 
     /// Returns the oldest layout that can represent this spec.
     pub fn min_layout(&self) -> u8 {
-        if self.needs_staging() || self.attached.has_placement_rules() {
+        if self.needs_staging()
+            || self.project.needs_format_5()
+            || self.attached.has_placement_rules()
+        {
             11
         } else if self.checkpoints.is_some() || self.sweep().is_some_and(needs_layout_9) {
             9

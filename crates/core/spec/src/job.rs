@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use prism_types::{Keyed, Labels, Millis, Name, Resources, TimeMs, is_default};
+use prism_types::{Keyed, Labels, Millis, Name, Resources, TimeMs};
 use serde::{Deserialize, Serialize};
 
 use crate::{Attachments, Lines, Project, SweepWork};
@@ -247,7 +247,7 @@ impl JobSpec {
     /// Whether a node must fetch or set up anything before the tasks can start.
     pub fn needs_staging(&self) -> bool {
         self.attached.needs_staging()
-            || !is_default(&self.project)
+            || self.project.needs_staging()
             || self.has_gpus()
             || self.image.digest().is_some()
     }
@@ -299,6 +299,7 @@ impl JobSpec {
     pub fn provides_path(&self, path: &str) -> bool {
         let mounted = self.volume_mount_paths();
         let mounted = mounted.chain(self.attached.inputs.iter().map(|input| &*input.at));
+        let mounted = mounted.chain(self.attached.job_inputs.iter().map(|input| &*input.at));
         let mounted = mounted.filter_map(|at| at.strip_prefix(crate::TASK_DIR)?.strip_prefix('/'));
         let mut all = self.files.iter().map(|f| f.path.as_str()).chain(mounted);
         all.any(|own| {

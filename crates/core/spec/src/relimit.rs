@@ -1,4 +1,4 @@
-//! Changes the limits of a finished job without affecting its completed results.
+//! Changes a job's limits without affecting its completed results.
 
 use prism_types::model::ModelBudget;
 use prism_types::{Bytes, Labels, MilliCpu, Millis};
@@ -32,16 +32,23 @@ pub struct NewLimits {
 }
 
 impl JobSpec {
+    /// The number of changes to the limits since the job was submitted or last extended.
+    pub(crate) fn limit_changes(&self) -> u16 {
+        let label = self.labels.get(REVISION_LABEL);
+        label.and_then(|text| text.parse().ok()).unwrap_or(0)
+    }
+
     /// Returns the next revision of the spec with the new limits.
     ///
     /// # Errors
-    /// Fails if a value is invalid or the job is a sweep.
+    /// Fails if a value is invalid.
     pub fn with_limits(&self, new: NewLimits) -> Result<Self, String> {
-        if self.sweep().is_some() {
-            return Err(
-                "to change a sweep's limits, edit its file and run: prismctl run FILE".to_owned(),
-            );
-        }
+        let Some(changes) = self.limit_changes().checked_add(1) else {
+            return Err(format!(
+                "a job's limits can change at most {} times",
+                u16::MAX
+            ));
+        };
         if new
             .cpu
             .is_some_and(|cpu| cpu.0 == 0 || cpu > limits::CPU_MAX)
@@ -89,7 +96,7 @@ impl JobSpec {
         next.priority = new.priority.unwrap_or(self.priority);
         next.labels.extend(new.labels);
         next.labels
-            .insert(REVISION_LABEL.to_owned(), (self.revision() + 1).to_string());
+            .insert(REVISION_LABEL.to_owned(), changes.to_string());
         Ok(next)
     }
 }

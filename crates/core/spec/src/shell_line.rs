@@ -1,6 +1,6 @@
 //! Substitutes values into shell command lines as data, never as syntax. A value is literal inside quotes and
 //! here-documents, and is split into words as by `xargs` elsewhere. The exception is a line that is only a placeholder:
-//! its value is the command.
+//! its value is the command. A table's values are neither split nor run ([`ValueQuoting::Exact`]).
 
 mod document;
 mod nested;
@@ -9,6 +9,15 @@ mod writer;
 
 use crate::placeholder::{TemplatePart, is_word, pieces};
 use writer::ShellWriter;
+
+/// How a value is substituted outside quotes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ValueQuoting {
+    /// Split into words, as by `xargs`.
+    Words,
+    /// As one word with exactly the value's text.
+    Exact,
+}
 
 /// Splits a value into words and quotes each as needed. JSON stays a single word.
 fn words(value: &str) -> String {
@@ -88,11 +97,18 @@ fn quoted(word: &str) -> String {
 }
 
 /// Substitutes values into a shell script. This is the shell-aware version of [`crate::placeholder::fill`].
-pub(crate) fn fill(text: &str, strict: bool, value: impl Fn(&str) -> Option<String>) -> String {
+pub(crate) fn fill(
+    text: &str,
+    strict: bool,
+    quoting: ValueQuoting,
+    value: impl Fn(&str) -> Option<String>,
+) -> String {
     if !text.contains('{') {
         return text.to_owned();
     }
-    if let [TemplatePart::Name(name)] = pieces(text.trim()).collect::<Vec<_>>()[..] {
+    if quoting == ValueQuoting::Words
+        && let [TemplatePart::Name(name)] = pieces(text.trim()).collect::<Vec<_>>()[..]
+    {
         return value(name).unwrap_or_else(|| text.to_owned());
     }
     let mut writer = ShellWriter::at_level(0);
@@ -105,7 +121,7 @@ pub(crate) fn fill(text: &str, strict: bool, value: impl Fn(&str) -> Option<Stri
         match piece {
             TemplatePart::Text(text) => writer.text(text),
             TemplatePart::Name(name) => match value(name) {
-                Some(value) => writer.value(&value, next),
+                Some(value) => writer.value(&value, next, quoting),
                 None => writer.text(&format!("{{{name}}}")),
             },
             TemplatePart::Escaped(name) if strict && is_word(name) || value(name).is_some() => {

@@ -119,7 +119,7 @@ impl State {
             return fail("its finish time does not match its state");
         }
         if job.slots.values().sum::<u32>() != job.slots_total
-            || job.slots_total > job.spec.concurrency.unwrap_or(u32::MAX)
+            || job.exceeds_concurrency() && job.spec.revision() == 0
         {
             return fail("its slots do not add up or exceed its concurrency");
         }

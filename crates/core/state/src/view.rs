@@ -157,7 +157,10 @@ impl State {
         let jobs = jobs.map(|job| DesiredJob {
             job: job.id(),
             slots: job.slots_on(no),
-            recall: job.record.paused || node.record.cordoned || job.preempted.contains_key(&no),
+            recall: job.record.paused
+                || job.exceeds_concurrency()
+                || node.record.cordoned
+                || job.preempted.contains_key(&no),
             tasks: job
                 .tasks_on(no)
                 .filter_map(|i| desired_task(job, i, drained))

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use prism_protocol::{Stream, TaskMetric};
-use prism_spec::{JobSpec, MetricScanner, SweepWork};
+use prism_spec::{JobSpec, MetricPattern, MetricScanner};
 use prism_types::TaskRef;
 use serde::{Deserialize, Serialize};
 
@@ -30,6 +30,9 @@ pub struct ExpectedMetrics {
     /// Whether the totals of a beam's model calls are added to its result.
     #[serde(default)]
     pub has_model_apis: bool,
+    /// The regular expression that reads the objective from text.
+    #[serde(default)]
+    pub pattern: Option<String>,
 }
 
 impl ExpectedMetrics {
@@ -44,7 +47,13 @@ impl ExpectedMetrics {
             first_rung: sweep.early_stop.as_ref().map(|rule| rule.halving().first),
             aggregate: sweep.aggregate_index(),
             has_model_apis: !spec.attached.model_apis.is_empty(),
+            pattern: spec.project.metric_pattern.clone(),
         })
+    }
+
+    /// The objective's pattern, which was validated on submission.
+    pub(crate) fn objective_pattern(&self) -> Option<MetricPattern> {
+        MetricPattern::new(self.pattern.as_ref()?).ok()
     }
 }
 
@@ -62,7 +71,8 @@ pub(crate) struct Watcher(BTreeMap<TaskRef, WatchedTask>);
 
 impl Watcher {
     /// Watches a task from its first byte.
-    pub(crate) fn add(&mut self, task: TaskRef, dir: PathBuf, sweep: &SweepWork) {
+    pub(crate) fn add(&mut self, task: TaskRef, dir: PathBuf, spec: &JobSpec) {
+        let Some(sweep) = spec.sweep() else { return };
         let Some((metric, _)) = sweep.tracked_metric() else {
             return;
         };
@@ -75,7 +85,7 @@ impl Watcher {
                     .then(|| Instant::now() + DISPLAY_INTERVAL),
                 dir,
                 offset: 0,
-                scanner: MetricScanner::new(metric),
+                scanner: spec.metric_scanner(metric),
             },
         );
     }

@@ -57,15 +57,17 @@ pub fn collect(
         inline_object.set(prism_spec::embedded_object_line(&output));
         output
     });
+    let output = |max| read(Stream::Stdout, max);
     if report.failure().is_none()
-        && let Some(why) =
-            beam::early_stop_problem(expected, &report, &last, |max| read(Stream::Stdout, max))
+        && let Some(why) = beam::early_stop_problem(expected, &report, &last, output)
     {
         let note = format!("it {}: {why}", MessageMarker::NoEarlyStop);
         report.add_note(RunNote::NoEarlyStop, &note);
     }
-    if let (TrailingObject::Object(found), Some(metric)) = (&mut last, metric) {
-        let output = |max| read(Stream::Stdout, max);
+    let captured = beam::captured_objective(expected, report.stdout_bytes, output);
+    if let Some((metric, captured)) = captured {
+        last = last.with_captured(metric, &captured);
+    } else if let (TrailingObject::Object(found), Some(metric)) = (&mut last, metric) {
         beam::add_metric(&mut found.text, metric, report.stdout_bytes, output);
         let stderr = match report.stderr_bytes {
             0 => Vec::new(),

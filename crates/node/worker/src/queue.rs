@@ -64,6 +64,10 @@ pub struct Queue {
 impl Queue {
     /// Queues tasks and sets their job's number of concurrency slots.
     pub fn assign(&mut self, job: JobId, slots: u32, tasks: Vec<AssignedTask>) {
+        // The job's last task here may have finished while a change of slots was on its way.
+        if tasks.is_empty() && !self.contains(job) {
+            return;
+        }
         self.waiting += u32::try_from(tasks.len()).unwrap_or(u32::MAX);
         let q = self.jobs.entry(job).or_default();
         q.slots = slots;

@@ -16,6 +16,21 @@ const FROM: Param = param(
 );
 const NODE: Param = param("node", ParamKind::Text, "Filter by node name or ID");
 
+pub(super) const UPDATE: &[Param] = &[
+    WITHIN,
+    param(
+        "concurrency",
+        ParamKind::Text,
+        "New `concurrency`; `none` for no limit. Running tasks finish even if they exceed it",
+    ),
+    param(
+        "timeout",
+        ParamKind::Text,
+        "New `timeout`; `none` for no limit. Also applies to running tasks, counted from their start",
+    ),
+    param("priority", ParamKind::Text, "New `priority`"),
+];
+
 declare_routes! {
     /// Submit a job
     JobSubmit(Untyped) -> JobView = post("/api/v1/jobs", Noun::Jobs)
@@ -133,6 +148,10 @@ declare_routes! {
                 "New value for an existing label of a finished job, as `KEY=VALUE`",
             ),
         ]);
+
+    /// Change an active job's concurrency, time limit or priority
+    JobUpdate() -> JobView = post("/api/v1/jobs/{id}/update", Noun::Jobs)
+        .query(UPDATE);
 
     /// Pause scheduling; running tasks continue
     JobPause() -> JobView = post("/api/v1/jobs/{id}/pause", Noun::Jobs);

@@ -118,6 +118,10 @@ declare_routes! {
     /// Stop a sweep's beams, keep their results so far and run the aggregate
     SweepFinish() -> SweepView = post("/api/v1/sweeps/{id}/finish", Noun::Sweeps);
 
+    /// Change an active sweep's concurrency, time limit or priority
+    SweepUpdate() -> SweepView = post("/api/v1/sweeps/{id}/update", Noun::Sweeps)
+        .query(super::jobs::UPDATE);
+
     /// Pause scheduling; running tasks continue
     SweepPause() -> SweepView = post("/api/v1/sweeps/{id}/pause", Noun::Sweeps);
 

@@ -1,10 +1,11 @@
 //! Tests of `sweeps::curve`.
 
 use prism_gateway::internals::Curve;
+use prism_spec::MetricScanner;
 
 #[test]
 fn a_long_curve_is_thinned_evenly_and_keeps_its_ends() {
-    let mut curve = Curve::new("loss");
+    let mut curve = Curve::new(MetricScanner::new("loss"));
     for step in 1..=1000 {
         curve.feed(curve.offset, format!("{{\"loss\": {step}}}\n").as_bytes());
     }
@@ -15,7 +16,7 @@ fn a_long_curve_is_thinned_evenly_and_keeps_its_ends() {
 
 #[test]
 fn lines_may_span_reads_and_nan_has_no_value() {
-    let mut curve = Curve::new("loss");
+    let mut curve = Curve::new(MetricScanner::new("loss"));
     for part in ["starting\n{\"lo", "ss\": 2}\r\n{\"loss\": NaN}"] {
         curve.feed(curve.offset, part.as_bytes());
     }
@@ -26,7 +27,7 @@ fn lines_may_span_reads_and_nan_has_no_value() {
 
 #[test]
 fn dropped_output_is_noticed() {
-    let mut curve = Curve::new("loss");
+    let mut curve = Curve::new(MetricScanner::new("loss"));
     curve.feed(4096, b"{\"loss\": 2}\n");
     assert!(curve.has_gap);
 }

@@ -6,8 +6,8 @@ use crate::draft::{FileDraft, ListedTask, MapDraft, Program, UnresolvedJob, Work
 use crate::error::SpecError;
 use crate::fields::{Field, FieldScope, fields, nested, top_level};
 use crate::job::JobSpec;
-use crate::limits;
 use crate::lines::Lines;
+use crate::{limits, table};
 
 pub(super) const FIELDS: &[Field] = fields! {
     /// Number of times to run the command, 1 to 10,000,000. The zero-based index is in `PRISM_TASK_INDEX` and `{index}`. Set at most one of `array`,
@@ -23,6 +23,11 @@ pub(super) const FIELDS: &[Field] = fields! {
     "map.file" in [Job] { type: "path", default: "none", schema: spec_files_only() }
     /// Inline list of lines, up to 64 KiB each. Cannot be combined with `map.file`.
     "map.lines" in [Job] { type: "list of strings", default: "none", schema: non_empty_list(string_or_number(), limits::LISTED_MAX) }
+    /// `true` reads `map.file` as CSV or TSV with a header. `{NAME}` and `PRISM_COLUMN_NAME` give a row's values. With `map.lines`, list the
+    /// column names here, and write each line as comma-separated values.
+    "map.columns" in [Job] {
+        type: "boolean or list of strings", default: "`false`", schema: json!({"type": ["boolean", "array"], "items": text()}),
+    }
     /// Explicit list of tasks, up to 16 MiB in total (about 40,000 tasks with their own name and command).
     "tasks" in [Job] { type: "list of objects", default: "none", schema: non_empty_list(object(), limits::LISTED_MAX) }
     /// Task name, accepted in place of the index in `JOB.TASK` and `--task`.
@@ -40,7 +45,7 @@ pub(super) fn job(top: &Cursor<'_>) -> Result<UnresolvedJob, SpecError> {
         "a table with a top-level job: key",
         &top_level(&[FieldScope::Job]),
     )?;
-    let spec = common::base(top, "job")?;
+    let mut spec = common::base(top, "job")?;
     let schedule = top.optional("schedule", super::schedule::schedule)?;
     let mut program = files::program(top, false)?;
     let start = &spec.attached.start;
@@ -55,7 +60,7 @@ pub(super) fn job(top: &Cursor<'_>) -> Result<UnresolvedJob, SpecError> {
         schedule,
         local: super::project::local(top)?,
         files: files::files(top)?,
-        work: work(top, &program, spec.project.repeat)?,
+        work: work(top, &program, &mut spec.project.0)?,
         spec,
         program,
     };
@@ -68,7 +73,12 @@ pub(super) fn job(top: &Cursor<'_>) -> Result<UnresolvedJob, SpecError> {
     Ok(job)
 }
 
-fn work(top: &Cursor<'_>, job_program: &Program, repeat: u32) -> Result<WorkDraft, SpecError> {
+fn work(
+    top: &Cursor<'_>,
+    job_program: &Program,
+    project: &mut crate::Project,
+) -> Result<WorkDraft, SpecError> {
+    let repeat = project.repeat;
     match (top.get("array"), top.get("tasks"), top.get("map")) {
 (None, None, None) => Ok(WorkDraft::Array { count: repeat.max(1) }),
 _ if repeat > 0 => Err(top.require("repeat")?.error("`repeat` applies to a single command; to run several inputs with several seeds, write a sweep with the inputs in its `space`")),
@@ -76,7 +86,7 @@ _ if repeat > 0 => Err(top.require("repeat")?.error("`repeat` applies to a singl
             count: c.count(1, JobSpec::TASKS_MAX)?,
         }),
         (None, Some(c), None) => tasks(&c, job_program),
-        (None, None, Some(c)) => map(&c).map(WorkDraft::Map),
+        (None, None, Some(c)) => map(&c, &mut project.columns).map(WorkDraft::Map),
         _ => Err(top.error("expected only one of array, tasks and map")),
     }
 }
@@ -123,8 +133,9 @@ fn command_bytes(command: &[String]) -> usize {
         .sum::<usize>()
 }
 
-/// Reads `map`: the path of a file of lines, `{file: path}`, or `{lines: [...]}`.
-fn map(c: &Cursor<'_>) -> Result<MapDraft, SpecError> {
+/// Reads `map`: the path of a file of lines, `{file: path}`, or `{lines: [...]}`. Column names that the
+/// spec lists go in `columns`.
+fn map(c: &Cursor<'_>, columns: &mut Vec<String>) -> Result<MapDraft, SpecError> {
     let what = "a path, {file: path} or {lines: [...]}";
     if c.as_text().is_none() {
         c.check_fields(what, nested("map"))?;
@@ -132,7 +143,8 @@ fn map(c: &Cursor<'_>) -> Result<MapDraft, SpecError> {
             if c.get("file").is_some() {
                 return Err(c.error("file and lines cannot be combined"));
             }
-            return lines(&list);
+            *columns = c.optional("columns", column_names)?.unwrap_or_default();
+            return lines(&list, columns.len());
         }
     }
     let file_field = if c.is_table() {
@@ -146,22 +158,55 @@ fn map(c: &Cursor<'_>) -> Result<MapDraft, SpecError> {
             "the server cannot read files on your machine; send the lines as {lines: [...]}",
         ));
     }
-    Ok(MapDraft::File(FileDraft {
+    let draft = FileDraft {
         path: files::path_of(file)?,
         mode: None,
         content: None,
         at: file.location(),
-    }))
+    };
+    Ok(match c.optional("columns", |it| it.boolean())? {
+        Some(true) => MapDraft::Table(draft),
+        Some(false) | None => MapDraft::File(draft),
+    })
 }
 
-fn lines(list: &Cursor<'_>) -> Result<MapDraft, SpecError> {
+fn column_names(list: &Cursor<'_>) -> Result<Vec<String>, SpecError> {
+    if list.boolean().is_ok_and(|is_set| !is_set) {
+        return Ok(Vec::new());
+    }
+    let mut names = Vec::new();
+    for item in list.items(
+        "a list of column names, because `lines` has no header",
+        limits::LISTED_MAX,
+    )? {
+        names.push(item.scalar("a column name", limits::LINE_MAX)?.to_owned());
+    }
+    table::check_columns(&names).map_err(|why| list.error(why.to_string()))?;
+    Ok(names)
+}
+
+fn check_row(item: &Cursor<'_>, line: &str, columns: usize) -> Result<(), SpecError> {
+    let values = table::parse_row(line).map_err(|why| item.error(why.to_string()))?;
+    match values.len() {
+        found if found == columns => Ok(()),
+        found => Err(item.error(format!(
+            "expected {columns} comma-separated values, found {found}"
+        ))),
+    }
+}
+
+fn lines(list: &Cursor<'_>, columns: usize) -> Result<MapDraft, SpecError> {
     let mut lines = Lines::default();
     list.for_each_item(
         "a list of strings",
         "no lines: expected at least one",
         limits::LISTED_MAX,
         |item| {
-            lines.push(item.scalar("a string or number", limits::LINE_MAX)?);
+            let line = item.scalar("a string or number", limits::LINE_MAX)?;
+            if columns > 0 {
+                check_row(item, line, columns)?;
+            }
+            lines.push(line);
             match lines.bytes() > limits::LINES_BYTES_MAX {
                 true => Err(list.error(format!(
                     "more than {} MiB of lines",

@@ -86,6 +86,7 @@ pub(super) fn project(top: &Cursor<'_>, attached: &Attachments) -> Result<Projec
         repeat: top
             .get("repeat")
             .map_or(Ok(0), |c| c.count(1, limits::REPEAT_MAX))?,
+        ..Project::default()
     })
 }
 

@@ -49,6 +49,8 @@ pub(super) const FIELDS: &[Field] = fields! {
     "space.NAME.else" in [Sweep] { type: "value", default: "parameter omitted", schema: any() }
     /// Parameter order, which determines how points are numbered and sampled. Set it if your JSON library sorts keys.
     "parameters" in [Sweep] { type: "list of strings", default: "order of `space`", schema: short_list(text(), limits::PARAMETERS_MAX) }
+    /// Parameters that `{NAME}` and `{args}` pass as flags: `--NAME` for `true`, nothing for `false` or `null`, and otherwise `--NAME=VALUE`.
+    "flags" in [Sweep] { type: "list of parameter names", default: "none", schema: short_list(text(), limits::PARAMETERS_MAX) }
 };
 
 /// The sweep parameters decoded so far.

@@ -8,9 +8,9 @@ use crate::draft::{Program, SweepDraft, UnresolvedJob, WorkDraft};
 use crate::error::{SpecError, quoted};
 use crate::fields::{Field, FieldScope, fields, nested, top_level};
 use crate::job::JobSpec;
-use crate::limits;
 use crate::search::Method;
 use crate::sweep::{Direction, EarlyStop, Halving, Objective, SweepWork};
+use crate::{MetricPattern, Project, limits};
 
 pub(super) const RUNNER_FIELDS: &[Field] = fields! {
     /// Up to 64 programs, each of which runs on every point. Cannot be combined with a top-level `command` or `script`.
@@ -32,6 +32,9 @@ pub(super) const OBJECTIVE_FIELDS: &[Field] = fields! {
     "objective.maximize" in [Sweep] { type: "string", default: "none", schema: text() }
     /// Result field to minimise.
     "objective.minimize" in [Sweep] { type: "string", default: "none", schema: text() }
+    /// Regular expression that reads the objective from text on standard output, such as `'val_accuracy: (\S+)'`. Its one group captures the
+    /// number, and the last match counts.
+    "objective.pattern" in [Sweep] { type: "string", default: "read JSON lines", schema: text() }
     /// Stops beams early and keeps their latest metrics as the result. Set one rule (`halving` or `hyperband`), `after`, or both.
     "early_stop" in [Sweep] { type: "object", default: "none", schema: object() }
     /// Stops each attempt after this time without failing the beam. Cannot be combined with `timeout`.
@@ -126,6 +129,7 @@ pub(super) fn sweep(top: &Cursor<'_>) -> Result<UnresolvedJob, SpecError> {
     };
     check_adaptive_search(top, &draft, &mut spec)?;
     check_repeat(top, &draft.work)?;
+    values_as_text(top, &draft.work, &mut spec.project.0)?;
     let points = u64::from(draft.work.point_count()) * u64::from(draft.work.seeds());
     let beams = points * draft.runners.len().max(1) as u64;
     if beams >= u64::from(JobSpec::TASKS_MAX) {
@@ -195,6 +199,37 @@ fn aggregate(c: &Cursor<'_>) -> Result<Program, SpecError> {
         files: Vec::new(),
         at: c.location(),
     })
+}
+
+/// Reads `flags` and `objective.pattern`.
+fn values_as_text(
+    top: &Cursor<'_>,
+    work: &SweepWork,
+    project: &mut Project,
+) -> Result<(), SpecError> {
+    if let Some(list) = top.get("flags") {
+        let parameters = work.own_parameters();
+        for item in list.items("a list of parameter names", limits::PARAMETERS_MAX)? {
+            let name = item.text("a parameter name", 128)?;
+            if !parameters.iter().any(|known| known == name) {
+                return Err(item.error(format!(
+                    "{} is not a parameter; add it to `space`",
+                    quoted(name)
+                )));
+            }
+            project.flags.push(name.to_owned());
+        }
+        project.flags.sort();
+        project.flags.dedup();
+    }
+    if let Some(objective) = top.get("objective")
+        && let Some(c) = objective.get("pattern")
+    {
+        let pattern = c.text("a regular expression", 1024)?;
+        MetricPattern::new(pattern).map_err(|why| c.error(why.to_string()))?;
+        project.metric_pattern = Some(pattern.to_owned());
+    }
+    Ok(())
 }
 
 /// Reads `checkpoints`, which must be the mount path of a writable volume.

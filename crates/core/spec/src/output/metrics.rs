@@ -2,7 +2,8 @@
 
 use serde_json::Value;
 
-use super::{LINE_MAX, METRIC_LINE_MAX, Object, number, object};
+use super::pattern::captured_json;
+use super::{LINE_MAX, METRIC_LINE_MAX, MetricPattern, Object, number, object};
 
 /// One report of a metric.
 #[derive(Clone, Debug, PartialEq)]
@@ -16,9 +17,11 @@ pub struct MetricPoint {
 }
 
 /// Scans standard output for a metric, in chunks of any size. Buffers at most one line or one multi-line object.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct MetricScanner {
     metric: String,
+    /// If set, its matches report the metric instead of JSON lines.
+    pattern: Option<MetricPattern>,
     line: Vec<u8>,
     /// The text of an unfinished multi-line object, and its number of unclosed braces.
     partial_object: Option<(String, isize)>,
@@ -36,6 +39,7 @@ impl MetricScanner {
     pub fn new(metric: impl Into<String>) -> Self {
         Self {
             metric: metric.into(),
+            pattern: None,
             line: Vec::new(),
             partial_object: None,
             skipping: false,
@@ -43,6 +47,11 @@ impl MetricScanner {
             is_in_gap: false,
             has_gaps: false,
         }
+    }
+
+    /// Reads the metric with a pattern, if there is one.
+    pub fn with_pattern(self, pattern: Option<MetricPattern>) -> Self {
+        Self { pattern, ..self }
     }
 
     /// Consumes a chunk and returns the metrics of the lines that it completes.
@@ -81,10 +90,30 @@ impl MetricScanner {
             self.partial_object = None;
             return None;
         }
+        if let Some(pattern) = &self.pattern {
+            let captured = pattern.last_match(&line)?;
+            return self.captured_point(&captured);
+        }
         let text = String::from_utf8_lossy(super::find::without_reset(&line));
         let text = text.rsplit('\r').find(|part| !part.trim().is_empty())?;
         let (text, parsed) = self.complete_object(text)?;
         self.point_of(&text, parsed)
+    }
+
+    fn captured_point(&mut self, captured: &str) -> Option<MetricPoint> {
+        let is_short = captured.len() <= METRIC_LINE_MAX / 2;
+        let value: f64 = captured.parse().ok().filter(|_| is_short)?;
+        self.steps = self.steps.saturating_add(1);
+        Some(MetricPoint {
+            step: self.steps,
+            // Adding zero normalises -0 to 0.
+            value: if value.is_finite() {
+                value + 0.0
+            } else {
+                f64::NAN
+            },
+            line: crate::values::object(&[(self.metric.clone(), captured_json(captured))]),
+        })
     }
 
     /// Returns the object that this line completes, if any. Continuation lines must be indented or
@@ -133,6 +162,20 @@ impl MetricScanner {
             value,
             line,
         })
+    }
+}
+
+impl crate::JobSpec {
+    /// A scanner for one of a sweep's metrics. `objective.pattern` applies only to the objective.
+    pub fn metric_scanner(&self, metric: &str) -> MetricScanner {
+        let objective = self.sweep().and_then(|sweep| sweep.objective.as_ref());
+        let is_objective = objective.is_some_and(|it| it.metric == metric);
+        let pattern = self
+            .project
+            .metric_pattern
+            .as_ref()
+            .filter(|_| is_objective);
+        MetricScanner::new(metric).with_pattern(pattern.and_then(|it| MetricPattern::new(it).ok()))
     }
 }
 

@@ -5,6 +5,7 @@ mod embedded_metrics;
 pub(crate) mod find;
 mod metrics;
 pub(crate) mod object;
+mod pattern;
 
 use serde_json::Value;
 
@@ -14,6 +15,7 @@ pub use find::{
 };
 pub use metrics::{MetricPoint, MetricScanner, with_last_measured};
 pub use object::Object;
+pub use pattern::{MetricPattern, PatternError};
 
 /// Maximum length of a line that is scanned for metrics, in bytes.
 pub const LINE_MAX: usize = 4 << 20;

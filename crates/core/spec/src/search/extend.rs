@@ -23,14 +23,13 @@ const NO_SWEEP: &str = "the job is not a sweep";
 impl JobSpec {
     /// Returns how many times the job was extended or had its limits changed.
     pub fn revision(&self) -> u32 {
-        match self.sweep() {
-            Some(sweep) => sweep.plan().map_or(0, |plan| plan.revision),
-            None => self
-                .labels
-                .get(crate::REVISION_LABEL)
-                .and_then(|text| text.parse::<u16>().ok())
-                .map_or(0, u32::from),
-        }
+        self.extensions() + u32::from(self.limit_changes())
+    }
+
+    /// Returns the revision that the sweep's last extension created, or 0 if there was none.
+    pub fn extensions(&self) -> u32 {
+        let plan = self.sweep().and_then(SweepWork::plan);
+        plan.map_or(0, |plan| plan.revision)
     }
 
     /// Extends the sweep by at least `more` points from its existing search.
@@ -102,6 +101,9 @@ impl JobSpec {
         let (old, new) = self.sweep().zip(file.sweep()).ok_or(NO_SWEEP)?;
         let time = |spec: &Self| spec.timeout.filter(|_| spec.time_counts);
         let names = |work: &SweepWork| Vec::from_iter(work.runners.iter().map(|r| r.name.clone()));
+        let same_objective = old.objective == new.objective;
+        let same_pattern = self.project.metric_pattern == file.project.metric_pattern;
+        let same_volumes = same_elements(&self.volumes, &file.volumes);
         let same = [
             (
                 Other,
@@ -109,6 +111,7 @@ impl JobSpec {
                 names(old) == names(new),
             ),
             (Command, "script or command", old.runners == new.runners),
+            (Other, "flags", self.project.flags == file.project.flags),
             (Other, "files", same_elements(&self.files, &file.files)),
             (
                 Other,
@@ -141,14 +144,10 @@ impl JobSpec {
                 self.attached_with_budget_of(file).as_written() == file.attached.as_written(),
             ),
             (Other, "isolation", self.isolation == file.isolation),
-            (
-                Other,
-                "volumes",
-                same_elements(&self.volumes, &file.volumes),
-            ),
+            (Other, "volumes", same_volumes),
             (Other, "checkpoints", self.checkpoints == file.checkpoints),
             (Other, "after", same_elements(&self.after, &file.after)),
-            (Other, "objective", old.objective == new.objective),
+            (Other, "objective", same_objective && same_pattern),
             (
                 Other,
                 "early_stop",
@@ -255,6 +254,8 @@ impl JobSpec {
         plan.parameters = parameters;
         let mut labels = self.labels.clone();
         labels.extend(file.labels.clone());
+        // The plan's revision includes the changes that the label counted.
+        labels.remove(crate::REVISION_LABEL);
         let search = Search::Planned(Box::new(plan));
         Ok(Self {
             work: Work::Sweep(SweepWork {

@@ -4,7 +4,7 @@
 use super::document::{DelimiterChar, HereDocument};
 use super::nested::{NestedShell, OuterPosition};
 use super::role::WordRole;
-use super::{quote_single_word, quoted, words};
+use super::{ValueQuoting, quote_single_word, quoted, words};
 
 /// The syntactic context in which the shell reads the next character.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -87,8 +87,9 @@ impl ShellWriter {
     }
 
     /// Appends a value, quoted as data; `next` is the character after it. A value that is a nested
-    /// shell's entire script runs as a command, as at the top level.
-    pub fn value(&mut self, value: &str, next: Option<char>) {
+    /// shell's entire script runs as a command, as at the top level, unless it must stay exact.
+    pub fn value(&mut self, value: &str, next: Option<char>, quoting: ValueQuoting) {
+        let is_exact = quoting == ValueQuoting::Exact;
         let at = self.at();
         let inner = self.inner.as_mut().filter(|inner| inner.receives(at));
         let is_inner = inner.is_some();
@@ -97,9 +98,9 @@ impl ShellWriter {
             (ShellContext::SingleQuoted, Some('\'')) | (ShellContext::DoubleQuoted, Some('"'))
         );
         let value = match inner.map(|inner| &mut inner.writer) {
-            Some(writer) if !(writer.out.is_empty() && is_last) => {
+            Some(writer) if is_exact || !(writer.out.is_empty() && is_last) => {
                 let from = writer.out.len();
-                writer.value(value, next.filter(|_| !is_last));
+                writer.value(value, next.filter(|_| !is_last), quoting);
                 &writer.out[from..].to_owned()
             }
             _ => value,
@@ -107,6 +108,15 @@ impl ShellWriter {
         let is_one_word = |role: &WordRole| role.is_one_word(&self.out);
         let mut text = match at.context {
             ShellContext::Words(_) if is_inner => quoted(value),
+            // Quotes do not stop expansion here, so other text must become a syntax error.
+            ShellContext::Arithmetic(_) if is_exact && value.trim().parse::<f64>().is_err() => {
+                "not a number".to_owned()
+            }
+            ShellContext::Words(_) | ShellContext::Backticks | ShellContext::HereDelimiter
+                if is_exact =>
+            {
+                quoted(value)
+            }
             ShellContext::Words(_) if self.roles.last().is_some_and(is_one_word) => {
                 quote_single_word(value)
             }

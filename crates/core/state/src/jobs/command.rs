@@ -3,15 +3,26 @@
 use std::sync::Arc;
 
 use prism_spec::JobSpec;
-use prism_types::{JobId, NodeId, Rejection, TaskRef, TimeMs};
+use prism_types::{JobId, Millis, NodeId, Rejection, TaskRef, TimeMs};
 
 use super::decide::{
-    assign, cancel_tasks, extend, finish, finish_sweep, job, progress, remove, submit, task,
+    assign, cancel_tasks, extend, finish, finish_sweep, job, progress, remove, submit, task, update,
 };
 use crate::access::audit::{AuditSubject, with_namespace};
 use crate::area::AreaCommand;
 use crate::decide::draft::ChangeBuilder;
 use crate::{IncompleteBeams, Metric, Plan, Reply, State, Subject, Submission, TaskResult};
+
+/// New settings for an active job. Fields that are `None` stay unchanged.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct JobUpdate {
+    /// Maximum number of concurrent tasks; `Some(None)` removes the limit.
+    pub concurrency: Option<Option<u32>>,
+    /// Time limit per attempt, also for running ones; `Some(None)` removes it.
+    pub timeout: Option<Option<Millis>>,
+    /// Scheduling priority.
+    pub priority: Option<i32>,
+}
 
 /// A command on jobs.
 #[derive(Clone, Debug)]
@@ -55,6 +66,13 @@ pub enum JobCommand {
         spec: Arc<JobSpec>,
         /// If set, retries only these tasks.
         tasks: Option<Vec<u32>>,
+    },
+    /// Changes an active job's settings without restarting its tasks.
+    Update {
+        /// The job.
+        id: JobId,
+        /// The new settings.
+        to: JobUpdate,
     },
     /// Stops scheduling a job's tasks.
     Pause {
@@ -127,6 +145,7 @@ impl AreaCommand for JobCommand {
             Self::CancelTasks { id, tasks } => cancel_tasks::cancel(d, *id, tasks),
             Self::FinishSweep { id } => finish_sweep::finish(d, *id),
             Self::ExtendSweep { to, incomplete } => extend::extend(d, to, incomplete),
+            Self::Update { id, to } => update::update(d, *id, *to),
             Self::Pause { id } => job::pause(d, *id),
             Self::Resume { id } => job::resume(d, *id),
             Self::RetryWith { id, spec, tasks } => {
@@ -152,6 +171,7 @@ impl AreaCommand for JobCommand {
             | Self::CancelTasks { id, .. }
             | Self::Remove { id }
             | Self::FinishSweep { id }
+            | Self::Update { id, .. }
             | Self::Pause { id }
             | Self::Resume { id }
             | Self::Retry { id }

@@ -52,7 +52,7 @@ impl TaskShape {
             constraints: spec.attached.placement.constraints.clone(),
             preempt: spec.attached.placement.preempt,
             uses_bucket: !spec.attached.inputs.is_empty(),
-            needs_format_5: spec.attached.needs_format_5(),
+            needs_format_5: spec.attached.needs_format_5() || spec.project.needs_format_5(),
             pools: spec.attached.offload.pools.clone(),
             has_local_secrets: uses_pools && spec.attached.has_local_secrets(),
             uses_services: uses_pools && !spec.attached.services.is_empty(),

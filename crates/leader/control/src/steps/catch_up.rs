@@ -47,11 +47,13 @@ impl WorkerState {
     pub fn catch_up(&self, state: &State, node: NodeId) -> Vec<CatchUpStep> {
         let is_finished = |job: &JobId| state.job(*job).is_none_or(|j| j.record().state.is_final());
         let finished: Vec<JobId> = self.jobs.keys().copied().filter(is_finished).collect();
+        // The inventory does not show which revision of a spec the worker has.
+        let is_revised = |job: JobId| state.job(job).is_some_and(|j| j.spec().revision() > 0);
         let active: Vec<JobId> = state
             .desired_for(node)
             .jobs
             .iter()
-            .filter(|j| j.needs_update(self.jobs.get(&j.job).copied()))
+            .filter(|j| j.needs_update(self.jobs.get(&j.job).copied()) || is_revised(j.job))
             .map(|j| j.job)
             .collect();
         let mut steps = Vec::new();

@@ -38,6 +38,17 @@ pub(super) fn add_metric(
     }
 }
 
+/// The objective's name and the text that `objective.pattern` captured last.
+pub(super) fn captured_objective(
+    expected: &ExpectedMetrics,
+    bytes: u64,
+    read: impl Fn(usize) -> Vec<u8>,
+) -> Option<(&str, String)> {
+    let (metric, pattern) = (expected.objective.as_ref()?, expected.objective_pattern()?);
+    let captured = search_tails(bytes, read, |output| pattern.last_match(output))?;
+    Some((metric, captured))
+}
+
 /// Drops a result's large fields, such as curves and tables. Returns `None` if it is still too large.
 pub(super) fn small_fields(result: &str) -> Option<String> {
     let mut fields: serde_json::Map<_, _> = serde_json::from_str(result).ok()?;
@@ -57,8 +68,11 @@ pub(super) fn early_stop_problem(
     let first = expected.first_rung?;
     let metric = expected.rule.as_ref().or(expected.objective.as_ref())?;
     let (lines, scanned) = (Cell::new(0), Cell::new(0));
+    let pattern = expected
+        .objective_pattern()
+        .filter(|_| expected.rule.is_none());
     let has_more = |output: &[u8]| {
-        let mut scanner = MetricScanner::new(metric);
+        let mut scanner = MetricScanner::new(metric).with_pattern(pattern.clone());
         let found = output
             .chunks(1 << 16)
             .fold(None, |last, chunk| scanner.feed(chunk).pop().or(last));

@@ -100,12 +100,15 @@ impl Worker {
 
     /// Watches a task's output if its sweep has a metric.
     pub(super) fn watch_metrics(&mut self, task: TaskRef) {
-        let Some(sweep) = self.jobs.get(&task.job).and_then(|spec| spec.sweep()) else {
+        let Some(spec) = self.jobs.get(&task.job) else {
             return;
         };
-        if sweep.tracked_metric().is_some() && !sweep.is_aggregate(task.index) {
+        if let Some(sweep) = spec.sweep()
+            && sweep.tracked_metric().is_some()
+            && !sweep.is_aggregate(task.index)
+        {
             let dir = launch::task_logs(&self.shared.config.data_dir, task);
-            self.reports.watch(task, dir, sweep);
+            self.reports.watch(task, dir, spec);
         }
     }
 }

@@ -467,9 +467,9 @@ impl Reports {
         }
     }
 
-    pub(super) fn watch(&mut self, task: TaskRef, dir: PathBuf, sweep: &prism_spec::SweepWork) {
+    pub(super) fn watch(&mut self, task: TaskRef, dir: PathBuf, spec: &JobSpec) {
         self.watching = true;
-        self.watcher.lock().add(task, dir, sweep);
+        self.watcher.lock().add(task, dir, spec);
     }
 
     /// Polls the output of the watched tasks on a blocking thread.

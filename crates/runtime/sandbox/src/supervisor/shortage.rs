@@ -86,6 +86,16 @@ impl StartRetries {
         self.pending.insert(id, pending);
     }
 
+    /// The launches that would be repeated after a failed start.
+    pub fn launches_mut(&mut self) -> impl Iterator<Item = &mut Launch> {
+        self.pending
+            .values_mut()
+            .filter_map(|pending| match pending {
+                PendingStart::Launch(launch) => Some(launch),
+                PendingStart::Exec(..) | PendingStart::Stopped | PendingStart::Returned => None,
+            })
+    }
+
     /// Forgets a run that has started and resets the backoff.
     pub fn mark_started(&mut self, id: &RunId) {
         self.pending.remove(id);

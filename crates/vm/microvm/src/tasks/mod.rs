@@ -13,8 +13,10 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use parking_lot::Mutex;
 use prism_driver::{DriverError, DriverResult};
 use prism_jail::{JailRegistry, RunDir};
-use prism_runtime::{BootMs, EventSink, HostFiles, Launch, RunEvent, RunObservation, Runtime};
-use prism_types::{RunId, RunReport, StopCause, TimeMs};
+use prism_runtime::{
+    BootMs, EventSink, HostFiles, Launch, Limits, RunEvent, RunObservation, Runtime,
+};
+use prism_types::{Millis, RunId, RunReport, StopCause, TimeMs};
 
 use crate::MicroVmConfig;
 use runtime::TaskRuntime;
@@ -113,6 +115,7 @@ impl TaskJails {
 struct UnsentTask {
     run: RunObservation,
     lease: Option<BootMs>,
+    timeout: Option<Millis>,
 }
 
 impl UnsentTask {
@@ -130,6 +133,7 @@ impl UnsentTask {
                 exited: None,
             },
             lease: launch.lease,
+            timeout: launch.limits.timeout,
         }
     }
 
@@ -186,6 +190,10 @@ impl TaskLauncher {
         ) {
             (Some(task), Ok(jail)) => match self.inner.launch(vec![Launch {
                 lease: task.lease,
+                limits: Limits {
+                    timeout: task.timeout,
+                    ..jail.limits
+                },
                 ..jail
             }]) {
                 Ok(()) => {

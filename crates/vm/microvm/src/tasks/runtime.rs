@@ -84,6 +84,21 @@ impl Runtime for TaskRuntime {
         self.0.inner.renew(ids, until)
     }
 
+    fn set_time_limit(&self, ids: &[RunId], limit: Option<Millis>) -> DriverResult<()> {
+        let mut unsent = self.0.unsent.lock();
+        for id in ids {
+            if let Some(task) = unsent.get_mut(id) {
+                task.timeout = limit;
+            }
+        }
+        drop(unsent);
+        self.0.inner.set_time_limit(ids, limit)
+    }
+
+    fn can_change_time_limits(&self) -> bool {
+        self.0.inner.can_change_time_limits()
+    }
+
     fn freeze(&self, id: &RunId) -> DriverResult<()> {
         // The supervisor does not know a task whose guest is still being prepared.
         let deadline = Instant::now() + PREPARE_WAIT;

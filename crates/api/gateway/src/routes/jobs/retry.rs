@@ -4,7 +4,7 @@ use std::fmt::Display;
 use std::sync::Arc;
 
 use prism_spec::NewLimits;
-use prism_state::{Command, JobCommand};
+use prism_state::{Command, JobCommand, JobUpdate};
 use prism_types::{JobId, parse_duration};
 
 use crate::app::App;
@@ -23,18 +23,15 @@ pub(crate) async fn command(
             .map(|(key, value)| (key.to_owned(), value.to_owned()))
             .ok_or("expected KEY=VALUE")
     };
+    let scheduling = scheduling_limits(request)?;
     let mut limits = NewLimits {
         cpu: parameter(request, "cpu", str::parse)?,
         memory: parameter(request, "memory", str::parse)?,
         disk: parameter(request, "disk", str::parse)?,
-        timeout: parameter(request, "timeout", |text| {
-            (text != "none").then(|| parse_duration(text)).transpose()
-        })?,
-        concurrency: parameter(request, "concurrency", |text| {
-            (text != "none").then(|| text.parse()).transpose()
-        })?,
+        timeout: scheduling.timeout,
+        concurrency: scheduling.concurrency,
         retries: parameter(request, "retries", str::parse)?,
-        priority: parameter(request, "priority", str::parse)?,
+        priority: scheduling.priority,
         model_budget: None,
         labels: request
             .query
@@ -58,12 +55,29 @@ pub(crate) async fn command(
         .read(|s| s.job(id).map(|job| job.spec().clone()))
         .await;
     let old = old.ok_or_else(|| ApiError::not_found(format!("job {id} no longer exists")))?;
+    if old.sweep().is_some() {
+        let why = "to change a sweep's limits, edit its file and run: prismctl run FILE";
+        return Err(ApiError::invalid(why));
+    }
     if changes_budget {
         let budget = model_limits::updated(old.attached.model_budget, model_fields)?;
         limits.model_budget = Some(budget);
     }
     let spec = Arc::new(old.with_limits(limits).map_err(ApiError::invalid)?);
     Ok(Command::Job(JobCommand::RetryWith { id, spec, tasks }))
+}
+
+/// Reads the limits that can also change while a job is active.
+pub(super) fn scheduling_limits(request: &ApiRequest) -> ApiResult<JobUpdate> {
+    Ok(JobUpdate {
+        timeout: parameter(request, "timeout", |text| {
+            (text != "none").then(|| parse_duration(text)).transpose()
+        })?,
+        concurrency: parameter(request, "concurrency", |text| {
+            (text != "none").then(|| text.parse()).transpose()
+        })?,
+        priority: parameter(request, "priority", str::parse)?,
+    })
 }
 
 fn parameter<T, E: Display>(

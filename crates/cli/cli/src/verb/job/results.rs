@@ -215,11 +215,24 @@ pub fn parse_line(line: &[u8]) -> Result<Value, Failure> {
     })
 }
 
+/// A table shows this many of a map's columns. The other formats have all of them.
+const INPUT_COLUMNS_MAX: usize = 6;
+
 /// Builds a table with one row per task.
 pub fn table(tasks: &[TaskView]) -> Table {
     let named = tasks.iter().any(|t| t.name.is_some());
-    let mapped = tasks.iter().any(|t| t.item.is_some());
+    let mapped = tasks
+        .iter()
+        .any(|t| t.item.is_some() && t.columns.is_none());
     let mut columns = vec![("task".to_owned(), Column::Right)];
+    let inputs = tasks.first().and_then(|task| task.columns.as_ref());
+    let inputs = Vec::from_iter(
+        inputs
+            .into_iter()
+            .flat_map(|it| it.keys())
+            .take(INPUT_COLUMNS_MAX),
+    );
+    columns.extend(inputs.iter().map(|name| ((*name).clone(), Column::Cut)));
     if named || mapped {
         let name = if mapped { "item" } else { "name" };
         columns.push((name.to_owned(), Column::Cut));
@@ -237,6 +250,12 @@ pub fn table(tasks: &[TaskView]) -> Table {
     let mut t = Table::with_columns(columns);
     for task in tasks {
         let mut row = vec![task.index.to_string()];
+        let value = |name: &&String| task.columns.as_ref()?.get(*name)?.as_str();
+        row.extend(
+            inputs
+                .iter()
+                .map(|name| value(name).unwrap_or_default().to_owned()),
+        );
         if named || mapped {
             let name = task.name.as_ref().or(task.item.as_ref());
             row.push(name.cloned().unwrap_or_default());

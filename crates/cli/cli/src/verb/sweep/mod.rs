@@ -95,6 +95,8 @@ pub enum SweepCommand {
         /// Sweep ID or name
         sweep: String,
     },
+    /// Change the concurrency, time limit or priority of an active sweep
+    Update(job::UpdateArgs),
     /// Stop starting beams; running beams continue
     Pause {
         /// Sweep ID or name
@@ -118,6 +120,7 @@ impl SweepCommand {
             Self::Ls { .. } | Self::Compare { .. } => (None, false),
             Self::Files(args) => (Some(args.job.clone()), false),
             Self::Get { sweep, .. } | Self::Report { sweep, .. } => (Some(sweep.clone()), false),
+            Self::Update(args) => (Some(args.job.clone()), true),
             Self::Extend { sweep, .. }
             | Self::Finish { sweep }
             | Self::Cancel { sweep }
@@ -193,6 +196,16 @@ pub async fn run(command: SweepCommand, server: &Server, out: &CliOutput) -> Cli
         SweepCommand::Rm(args) => job::remove(&args, routes::SweepRemove, server, out).await?,
         SweepCommand::Cancel { sweep } => {
             send_and_print(routes::SweepCancel, sweep, server, out).await?
+        }
+        SweepCommand::Update(args) => {
+            send_and_print(
+                args.apply(routes::SweepUpdate),
+                args.job.clone(),
+                server,
+                out,
+            )
+            .await?;
+            args.note_effects(server, out).await;
         }
         SweepCommand::Pause { sweep } => {
             send_and_print(routes::SweepPause, sweep, server, out).await?

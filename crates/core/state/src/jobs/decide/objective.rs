@@ -143,6 +143,11 @@ fn report_missing_value(
         && !record.report.detail.is_empty();
     let output = match (object, record.reason == Some(Reason::EarlyStopped)) {
         _ if quoted.is_some() || is_unmetered => record.report.detail.clone(),
+        _ if job.job.spec.project.metric_pattern.is_some()
+            && object.get(&objective.metric).is_none() =>
+        {
+            format!("{PRINTED} no line that matches `objective.pattern` on standard output")
+        }
         _ if record.attempt > 1 && object.get(&objective.metric).is_none() => format!(
             "{} in attempt {}, and only the last attempt counts: print the metric again after resuming",
             describe_output(object, &objective.metric),
@@ -154,7 +159,7 @@ fn report_missing_value(
         ),
         (Value::Object(_), _) => describe_output(object, &objective.metric),
         _ => format!(
-            "{}: print a JSON object on its own line to standard output",
+            "{}: print a JSON object on its own line to standard output, or read text with `objective.pattern`",
             describe_output(object, &objective.metric)
         ),
     };

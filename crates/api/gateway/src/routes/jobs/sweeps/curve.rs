@@ -21,9 +21,9 @@ pub struct Curve {
 
 impl Curve {
     /// Creates an empty curve.
-    pub fn new(metric: &str) -> Self {
+    pub fn new(scanner: MetricScanner) -> Self {
         Self {
-            scanner: MetricScanner::new(metric),
+            scanner,
             stride: 1,
             points: Vec::new(),
             offset: 0,

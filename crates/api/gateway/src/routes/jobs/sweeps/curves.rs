@@ -48,9 +48,13 @@ pub(super) async fn read(
             .filter_map(|index| state.task(job, *index))
             .collect()
     };
+    let spec = app.control.read(|s| s.job(job).map(|it| it.spec().clone()));
+    let Some(scanner) = spec.await.map(|spec| spec.metric_scanner(metric)) else {
+        return Vec::new();
+    };
     let mut reads = Vec::new();
     for beam in app.control.read(find).await {
-        reads.push(read_one(app, job, beam, metric, wait));
+        reads.push(read_one(app, job, beam, &scanner, wait));
     }
     join_all(reads).await
 }
@@ -59,7 +63,7 @@ async fn read_one(
     app: &Arc<App>,
     job: JobId,
     beam: TaskView,
-    metric: &str,
+    scanner: &prism_spec::MetricScanner,
     wait: Duration,
 ) -> BeamCurve {
     let (index, running) = (beam.index, !beam.state.is_final());
@@ -72,7 +76,7 @@ async fn read_one(
     let reader = cache.get(&task).unwrap_or_else(|| {
         let reader = Arc::new(CurveReader {
             reading: Arc::default(),
-            curve: Mutex::new(Curve::new(metric)),
+            curve: Mutex::new(Curve::new(scanner.clone())),
         });
         cache.insert(task, Arc::clone(&reader), 1);
         reader

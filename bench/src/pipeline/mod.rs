@@ -40,7 +40,7 @@ impl PipelineTool {
             definition: include_str!("pipeline.yaml"),
             run: "prismctl run pipeline.yaml -o json > log".to_owned(),
             check_idle: r#"test "$(grep -o '"status": *"CACHED"' log | wc -l)" = 3"#,
-            fetch_report: "prismctl job files gather -d files; find files -name report -exec cp {} . ';'",
+            fetch_report: "cp prism-outputs/gather-*/report .",
             cold: Vec::new(),
             rerun: Vec::new(),
         }

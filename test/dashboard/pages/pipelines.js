@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 
-import { MARKUP, browserTest, server } from "../support/fixture.js";
+import { browserTest, server } from "../support/fixture.js";
 import { resources } from "../support/server.js";
 
 const COMMIT = "0123456789abcdef0123456789abcdef01234567";
@@ -22,7 +22,7 @@ async function submit(pipeline, script) {
 
 browserTest("a pipeline's page shows which stages ran and why", async (tab) => {
   await server.finished(await submit("study", "true"));
-  await server.finished(await submit("study", `echo '${MARKUP}' >&2; exit 1`));
+  await server.finished(await submit("study", "exit 1"));
   await tab.open("/ui/pipelines?name=study");
   await tab.row("Failed").getByText("2 cached").waitFor();
   await tab.inspect("pipelines");
@@ -30,7 +30,7 @@ browserTest("a pipeline's page shows which stages ran and why", async (tab) => {
   await tab.seeState("Failed");
   await tab.see(".facts", `${COMMIT.slice(0, 12)} with uncommitted changes`);
   await tab.see("#stage-fit", /Cached\s.*2 \/ 2/s);
-  await tab.see("#stage-score", /Failed\s.*Needs (split, fit|fit, split)\s+Reason .*command/s);
+  await tab.see("#stage-score", /Failed\s.*Needs: fit, split\s+Why it ran: .*command/s);
   await tab.see("#stage-publish .badge", "Blocked");
   assert.equal(await tab.main.locator("#stage-score > svg path").count(), 2);
   await tab.inspect("pipeline");

@@ -39,7 +39,7 @@ async fn list(cx: PageContext) -> PageResult {
         Column::text("Stages"),
         Column::text("Commit").secondary(),
         Column::number("Duration").secondary(),
-        Column::number("Submitted").secondary(),
+        Column::number("Submitted"),
     ];
     let filters = Filters::new(&cx)
         .search("name", "Exact name")

@@ -106,7 +106,8 @@ fn card(cx: &PageContext, stage: &StageView, drawing: GraphRow) -> StageCard {
         progress_cell(counts).note(format::join(notes.iter().filter(|it| !it.is_empty())))
     });
     let end = stage.finished.unwrap_or(cx.now());
-    let started = stage.started.filter(|_| stage.status != StageState::Cached);
+    let is_cached = stage.status == StageState::Cached;
+    let started = stage.started.filter(|_| !is_cached);
     StageCard {
         name: stage.name.clone(),
         title: title.note(if stage.kind == WorkType::Sweep {
@@ -119,7 +120,7 @@ fn card(cx: &PageContext, stage: &StageView, drawing: GraphRow) -> StageCard {
         tasks,
         duration: started.map(|start| format::duration(end.0.saturating_sub(start.0))),
         needs: format::join(&stage.needs),
-        reason: stage.reason.clone(),
+        reason: stage.reason.clone().filter(|_| !is_cached),
         message: stage.message.clone(),
         drawing,
     }

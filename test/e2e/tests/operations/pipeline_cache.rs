@@ -6,7 +6,7 @@ use super::run;
 /// files, which depend only on the lines.
 const SETUP: &str = r#"first
 cat > each.sh << 'END'
-[ "$1" != slow ] || sleep 2
+[ "$1" != demanding ] || [ "$PRISM_GRACE" = 77 ] || exit 1
 echo "$1" > out; echo "log of $1"; echo "{\"line\": \"$1\", \"run\": $(od -An -N4 -tu4 /dev/urandom)}"
 END
 cat > p.yaml << 'END'
@@ -41,9 +41,9 @@ again; same "$(why 0)" '1 task is new or changed; 2 of 3 tasks reused'
 same "$(why 1)" 'input /in changed'
 same "$(runs | sed 2d)" "$before"
 says '^a b c$' on s1 logs "$(job_of 1)"
-says 'log of c' on s1 logs "$(job_of 0)"
+says 'log of c' on s1 logs "$(job_of 0)" --task 2
 
-rm s1/data/kept/*/files/"$(echo b | sha256sum | cut -d' ' -f1)"
+rm s1/data/worker/kept/*/files/"$(echo b | sha256sum | cut -d' ' -f1)"
 again; same "$(why 0)" 'the outputs of 1 task are gone; 2 of 3 tasks reused'
 same "$(why 1)" cached
 
@@ -56,10 +56,10 @@ echo d >> lines; again; same "$(why 0)" '4 tasks are new or changed; variable PR
 
 #[test]
 fn a_failed_stage_continues_after_its_limit_is_raised() {
-    let script = r#"printf '%s\n' slow > lines; sed -i 's/^retries: 0/&\ntimeout: 1s/' p.yaml
-ends 1 again
-sed -i /^timeout/d p.yaml; again
-same "$(why 0)" '1 task did not complete earlier'
+    let script = r#"printf '%s\n' a demanding > lines
+again || true; says BLOCKED on s1 pipeline get p
+sed -i 's/^retries: 0/&\ngrace: 77s/' p.yaml; again
+same "$(why 0)" '1 task did not complete earlier; 1 of 2 tasks reused'
 sed -i 's/32Mi/48Mi/' p.yaml; again; same "$(why 0) $(why 1)" 'cached cached'
 "#;
     run(&[SETUP, script].concat());

@@ -2,10 +2,9 @@
 
 import asyncio
 import importlib.util
-import io
 import os
-import py_compile
-import zipfile
+import shutil
+import subprocess
 from pathlib import Path
 
 from e2b import AsyncSandbox
@@ -15,27 +14,27 @@ HOLD_SECONDS = int(os.environ.get("BURST_HOLD_SECONDS", "30"))
 # All sandboxes share the node's CPUs, so a command takes longer the more there are.
 TIME_LIMIT = 1800
 MODULES = ["pytest", "_pytest", "py", "pluggy", "iniconfig", "packaging", "pygments"]
+LEXERS = ["__init__", "_mapping", "diff", "python"]
 TEST = "def test_sum():\n    assert sum(range(100)) == 4950\n"
 
 
 def pytest_archive(scratch: Path) -> bytes:
     """Packs this environment's pytest, because the sandboxes cannot reach an index."""
-    packed = io.BytesIO()
-    with zipfile.ZipFile(packed, "w", zipfile.ZIP_DEFLATED) as archive:
-        for name in MODULES:
-            spec = importlib.util.find_spec(name)
-            assert spec and spec.origin
-            origin = Path(spec.origin)
-            top = origin.parent if spec.submodule_search_locations else origin
-            for source in top.rglob("*.py") if top.is_dir() else [top]:
-                if source.parent.name == "lexers" and source.stem not in ("__init__", "_mapping", "diff", "python"):
-                    continue
-                path = str(source.relative_to(top.parent))
-                archive.write(source, path)
-                mode = py_compile.PycInvalidationMode.UNCHECKED_HASH
-                py_compile.compile(str(source), str(scratch / "compiled"), path, invalidation_mode=mode)
-                archive.write(scratch / "compiled", path + "c")
-    return packed.getvalue()
+    tree = scratch / "modules"
+    for name in MODULES:
+        spec = importlib.util.find_spec(name)
+        assert spec and spec.origin
+        origin = Path(spec.origin)
+        top = origin.parent if spec.submodule_search_locations else origin
+        for source in top.rglob("*.py") if top.is_dir() else [top]:
+            if source.parent.name != "lexers" or source.stem in LEXERS:
+                copy = tree / source.relative_to(top.parent)
+                copy.parent.mkdir(parents=True, exist_ok=True)
+                shutil.copyfile(source, copy)
+    # An installed pytest has bytecode too. The sandboxes run the host's Python, which may not be this one.
+    compile_all = ["-m", "compileall", "-qb", "--invalidation-mode=unchecked-hash"]
+    subprocess.run(["/usr/bin/python3", *compile_all, tree], check=True)
+    return Path(shutil.make_archive(str(tree), "zip", tree)).read_bytes()
 
 
 async def evaluate(archive: bytes, everyone: asyncio.Barrier) -> None:

@@ -111,8 +111,10 @@ impl RunDir {
         self.has_earlier_job(id) && self.view_of(id).is_some_and(|view| is_run(&view))
     }
 
+    /// Whether a stage with this name has a job. The saved views of an active run lag behind its node.
     pub(crate) fn has_stage(&self, name: &str) -> bool {
         self.stage_names().lines().any(|stage| stage == name)
+            && (self.is_running() || self.stage_view(name).is_some())
     }
 
     /// The saved view of the newest job with this name.

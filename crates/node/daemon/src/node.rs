@@ -360,6 +360,7 @@ fn base_gateway_config(
     gateway.tls = config.api_tls;
     gateway.memory = (!config.is_ephemeral).then(retention::memory);
     gateway.connections_max = open_files::api_connections_max();
+    gateway.services = vec![Arc::new(prism_pipelines::PipelineService)];
     gateway
 }
 
@@ -386,8 +387,6 @@ fn gateway_config(
     if let Some(extension) = &config.extension {
         extension.extend_gateway(config, &mut gateway)?;
     }
-    let pipelines = Arc::new(prism_pipelines::PipelineService);
-    gateway.services.push(pipelines);
     Ok(gateway)
 }
 

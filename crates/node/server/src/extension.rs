@@ -97,7 +97,8 @@ impl NodeExtension for ServerExtension {
             prism_dashboard::frontend(self.public_url.clone()),
             prism_mcp::frontend(names.into_iter().flatten()),
         ]);
-        gateway.services = services::all(self, config, gateway)?;
+        let services = services::all(self, config, gateway)?;
+        gateway.services.extend(services);
         Ok(())
     }
 

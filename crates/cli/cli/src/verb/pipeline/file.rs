@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use prism_api::routes;
 use prism_spec::{PipelineSubmission, StageSubmission, Submission};
-use prism_types::{Name, Reason};
+use prism_types::Name;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
@@ -151,18 +151,10 @@ impl PreparedPipeline {
             .flag("ignore_cache", options.ignore_cache)
             .spec(&pipeline.to_wire())
             .extra_timeout(VERIFY_TIMEOUT);
-        let has_key = options.key.is_some();
         if let Some(key) = options.key {
             request = request.key(key);
         }
-        let response = submit_if_schedulable(server, request, options.queue).await;
-        response.map_err(|e| match e.reason() {
-            Some(Reason::Conflict | Reason::WrongState) if !has_key => e.or_next(Some(format!(
-                "cancel the active run, whose completed tasks stay cached: prismctl pipeline cancel {}",
-                pipeline.name
-            ))),
-            _ => e,
-        })
+        submit_if_schedulable(server, request, options.queue).await
     }
 }
 

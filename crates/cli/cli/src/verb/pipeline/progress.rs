@@ -138,9 +138,13 @@ impl StageLog {
             };
             if is_due {
                 let (state, time) = (status.to_string(), show::time(stage, now));
-                let parts = [&*state, &content.0, &time, &content.1].into_iter();
-                let parts = Vec::from_iter(parts.filter(|part| !part.is_empty()));
-                lines.push(format!("{}: {}", stage.name, parts.join("; ")));
+                let mut line = format!("{}: {state}", stage.name);
+                for part in [&content.0, &time, &content.1] {
+                    if !part.is_empty() && !part.eq_ignore_ascii_case(&state) {
+                        line += &format!("; {part}");
+                    }
+                }
+                lines.push(line);
                 let logged = LoggedLine {
                     status,
                     content,

@@ -194,9 +194,9 @@ mod tests {
             stage_table(&half_done(), NOW).render(None, |_| None),
             "\
 STAGE     STATUS   TASKS                       TIME  JOB  WHY
-prepare   CACHED   1/1                                    unchanged
-train     RUNNING  12/24, 2 running, 8 cached  4.2s       fit.py changed
-evaluate  WAITING                                         after train
+prepare   CACHED   1/1                            -  -    unchanged
+train     RUNNING  12/24, 2 running, 8 cached  4.2s  -    fit.py changed
+evaluate  WAITING  -                              -  -    after train
 "
         );
     }

@@ -48,6 +48,8 @@ fn spec_cases() -> Vec<RightsCase> {
     let sweep = json!({"sweep": NAME, "command": ["x"], "space": {"x": [1, 2]}});
     add(Op::JobSubmit, job, &[&port, &plain]);
     add(Op::ScheduleApply, schedule, &[&port, &plain]);
+    let pipeline = json!({"pipeline": NAME, "stages": [{"job": NAME, "command": ["x"]}]});
+    add(Op::PipelineSubmit, pipeline, &[&port, &plain]);
     add(Op::SweepExtend, sweep.clone(), &[]);
     add(Op::SweepSubmit, sweep, &[&plain]);
     add(Op::SandboxCreate, json!({"name": NAME}), &[&port]);

@@ -166,6 +166,19 @@ fn dependency_sentence(state: &State, job: &Job) -> Option<String> {
     })
 }
 
+/// Explains why assigned tasks do not start, if the node with one of their inputs is away.
+fn input_sentence(state: &State, job: &Job) -> Option<String> {
+    let counts = job.counts();
+    if counts.of(TaskState::Assigned) == 0 || counts.of(TaskState::Running) > 0 {
+        return None;
+    }
+    let producer = state.job(state.inputs_on_lost_nodes(job).first()?.job)?;
+    let (name, id) = (&producer.spec().name, producer.id());
+    Some(format!(
+        "waiting for the outputs of job {name} ({id}), which were saved on a node that is offline or removed"
+    ))
+}
+
 fn job_sentence(
     state: &State,
     job: &Job,
@@ -184,7 +197,7 @@ fn job_sentence(
         let noun = job.sweep().map_or("job", |_| "sweep");
         return format!("the {noun} is paused; resume it with prismctl {noun} resume");
     }
-    if let Some(sentence) = dependency_sentence(state, job) {
+    if let Some(sentence) = dependency_sentence(state, job).or_else(|| input_sentence(state, job)) {
         return sentence;
     }
     let retrying = counts.of(TaskState::Retrying);

@@ -19,7 +19,7 @@ same "$(job "${reader[@]}" "$inputs" 'command: cat prep/0/n prep/2/n prep/10/n /
 prismctl job get it | grep 'beam 1 of tune'
 fails 'did not write b' job "${reader[@]}" 'inputs: [{job: lazy}]' 'command: ls'
 fails 'no job or sweep' job 'inputs: [{job: typo}]' 'command: ls'
-kill -9 $!; prismctl node rm far --force
+kill -9 $!; prismctl node rm far --accept-data-loss
 fails 'outputs of prep' job "${reader[@]}" "$inputs" 'command: ls'"#,
     );
 }

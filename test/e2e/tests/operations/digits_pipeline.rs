@@ -41,7 +41,7 @@ five_completed() { [ "$(on s1 pipeline get digits -o json | field stages.1.count
 soon five_completed; soon find-pids -x "sleep 600.$$"
 crash w1; on s1 node uncordon s1; offline s1 w1
 
-release() { kill $(find-pids -x "sleep 600.$$") || true; is_over; }
+release() { if held=$(find-pids -x "sleep 600.$$"); then kill $held; fi; is_over; }
 soon release || soon release
 same "$(states)" 'COMPLETED COMPLETED COMPLETED'
 same "$(nodes prepare) $(nodes evaluate)" 's1 s1'

@@ -1,11 +1,13 @@
 //! Tests inputs that name other jobs.
 
 use prism_spec::{InputPart, JobInput, JobSpec};
-use prism_state::{ClusterCommand, JobCommand, infeasible_reason};
+use prism_state::{
+    AccessCommand, Actor, ClusterCommand, JobCommand, Origin, Proposal, Role, infeasible_reason,
+};
 use prism_state_kit::{
     World, array, exit, in_namespace, name, namespace, registration, submission, success, sweep,
 };
-use prism_types::{JobId, JobState, NodeState, Reason};
+use prism_types::{JobId, JobState, NodeState, Noun, Reason, Rights, Scope, TokenId, Verb};
 
 fn world() -> World {
     let mut w = World::for_workloads();
@@ -205,4 +207,52 @@ fn older_clusters_and_nodes_get_no_job_inputs() {
     w.ok(ClusterCommand::RegisterNode(Box::new(node)));
     let node = w.state.nodes().next().unwrap().record();
     assert!(infeasible_reason(node, &spec).is_some());
+}
+
+#[test]
+fn reading_outputs_needs_the_scope_that_downloads_them() {
+    for (noun, verbs, refusal) in [
+        (Noun::Jobs, [Verb::Create, Verb::Read], None),
+        (
+            Noun::Jobs,
+            [Verb::Create, Verb::Change],
+            Some(Reason::Forbidden),
+        ),
+        (
+            Noun::Sweeps,
+            [Verb::Create, Verb::Read],
+            Some(Reason::Forbidden),
+        ),
+    ] {
+        let (mut w, id) = (world(), TokenId::new(1, 1));
+        finished_early(&mut w);
+        w.ok(AccessCommand::CreateToken {
+            id,
+            name: "ci".into(),
+            role: Role::Submitter,
+            scope: Box::new(Scope {
+                namespaces: None,
+                nouns: Some([noun].into()),
+                verbs: Some(verbs.into()),
+            }),
+            by: None,
+            hash: [1; 32],
+            expires: None,
+            rights: Rights::NONE,
+        });
+        let result = w.propose(&Proposal {
+            command: submission(2, reader("job", InputPart::Best)),
+            key: None,
+            origin: Some(Origin {
+                actor: Actor::Token {
+                    id,
+                    name: "ci".into(),
+                },
+                op: "job_submit".into(),
+                from: "127.0.0.1:1".into(),
+                request_id: "r".into(),
+            }),
+        });
+        assert_eq!(result.err().map(|why| why.reason), refusal);
+    }
 }

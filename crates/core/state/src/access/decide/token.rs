@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use prism_spec::{InstanceSpec, JobSpec};
-use prism_types::{Millis, Name, Reason, Rejection, Rights, TimeMs, TokenId};
+use prism_types::{Millis, Name, Noun, Reason, Rejection, Rights, TimeMs, TokenId, Verb};
 
 use crate::decide::draft::ChangeBuilder;
 use crate::{AccessChange, AccessNeeds, Change, Reply, Role, Subject, TokenRecord, Visibility};
@@ -93,12 +93,28 @@ pub(crate) fn caller_rights(d: &ChangeBuilder<'_>, namespace: &Name) -> Rights {
     })
 }
 
-/// Rejects a job that needs a right or grant that the caller lacks.
+/// Rejects a job that needs a right, grant or scope that the caller lacks.
 pub(crate) fn check_job_host_access(
     d: &ChangeBuilder<'_>,
     spec: &JobSpec,
 ) -> Result<(), Rejection> {
+    check_input_scope(d, spec)?;
     AccessNeeds::of_job(spec).check(d.state, caller_rights(d, &spec.namespace))
+}
+
+/// Mounting outputs needs the same scope as downloading them, which is `jobs` for a sweep too.
+fn check_input_scope(d: &ChangeBuilder<'_>, spec: &JobSpec) -> Result<(), Rejection> {
+    let token = d.actor.as_ref().and_then(|it| d.state.token(it.token));
+    match token.zip(spec.attached.job_inputs.first()) {
+        Some((token, input)) if !token.scope.allows(Noun::Jobs, Verb::Read) => {
+            let message = format!(
+                "inputs: the token {:?} may not read the outputs of {}; use a token whose scope allows reading jobs",
+                token.name, input.source
+            );
+            Err(Rejection::new(Reason::Forbidden, message))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Rejects an instance that needs a right or grant that the caller lacks.

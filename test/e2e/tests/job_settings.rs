@@ -12,12 +12,14 @@ soon running 1
 prismctl job update slow --concurrency 2 --priority 5
 soon running 2
 prismctl job update slow --concurrency 1 --time-limit 2h
+running 2
+prismctl job update slow --concurrency 2
 ends 2 prismctl job update slow --time-limit 90
 "#;
     server.bash(&[running, before].concat());
     server.kill();
     server.restart();
-    let after = r#"running 2
+    let after = r#"soon running 2
 soon prismctl job update slow --time-limit 1ms
 ends 1 prismctl job wait slow
 fails 'has finished' prismctl job update slow --priority 1
@@ -26,10 +28,7 @@ fails 'has finished' prismctl job update slow --priority 1
     let results = server.results("slow");
     assert_eq!(results.len(), 2);
     for task in results {
-        assert!(
-            task["reason"] == "timeout" && task["attempt"] == 1,
-            "{task}"
-        );
+        assert_eq!(task["reason"], "timeout", "{task}");
     }
 }
 

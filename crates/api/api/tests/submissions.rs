@@ -105,6 +105,7 @@ fn sweeps() -> Vec<Value> {
             json!({"sweep": "s", "command": ["x"], "space": {"g": [1]}}),
         ),
         json!({"sweep": "s", "script": {"path": "s.py", "content_base64": "eA=="}, "space": {"g": [1]}, "search": "grid", "repeat": 2}),
+        json!({"sweep": "s", "command": ["x", "{g}"], "space": {"g": [true, null]}, "flags": ["g"], "objective": {"maximize": "m", "pattern": "m: (.+)"}}),
     ]
 }
 

@@ -26,7 +26,8 @@ fn every_form_that_spreadsheets_save_gives_the_same_table() {
         ["007,\"a, b\"", "1e3,"]
     );
     let utf16 = "\u{feff}id\tnote\r\n007\ta, b\r\n1e3\t\r\n".encode_utf16();
-    let forms: [&[u8]; 9] = [
+    let forms: [&[u8]; 10] = [
+        b"id, note\n007,\"a, b\"\n1e3, \n",
         b"\xef\xbb\xbfid,note\r\n007,\"a, b\"\r\n1e3,\r\n,\r\n\r\n",
         b"id,note\r007,\"a, b\"\r1e3,",
         b"id;note\n007;a, b\n1e3;\n;\n",
@@ -49,7 +50,8 @@ fn every_form_that_spreadsheets_save_gives_the_same_table() {
 
 #[test]
 fn a_bad_file_is_refused_with_its_line() {
-    let cases: [(&[u8], usize, &str); 10] = [
+    let cases: [(&[u8], usize, &str); 11] = [
+        (b"a, b\n1, \"2\"\n", 2, "space precedes"),
         (b"a,b,A\n1,2,3\n", 1, "columns 1 and 3"),
         (b"\na,,c\n1,2,3\n", 2, "column 2 has no name"),
         (b"a,\n1,2\n", 2, "column 2 has a value"),

@@ -9,6 +9,7 @@ use super::records::{QuotingError, RecordReader, row_text};
 use crate::{Lines, limits};
 
 const DELIMITERS: [u8; 3] = *b"\t,;";
+const SPACED_QUOTE: &str = "a space precedes an opening quote; remove the space";
 
 /// The header and rows of a file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -87,16 +88,22 @@ impl MapTable {
     fn parse(text: &str, start: usize, delimiter: u8) -> Result<Self, TableError> {
         let fail = |offset: usize, why: &dyn Display| TableError::at(text, start + offset, why);
         let (mut table, mut width) = (Self::default(), 0);
+        let mut is_spaced = false;
         for (offset, record) in filled_records(&text[start..], delimiter) {
             let record = record.map_err(|why| fail(offset, &why))?;
             if width == 0 {
                 width = record.len();
+                is_spaced = width > 1 && record.iter().skip(1).all(|name| name.starts_with(' '));
                 table.columns = record.iter().map(|name| name.trim().to_owned()).collect();
                 // Spreadsheets also save unused columns that were once formatted.
                 while table.columns.pop_if(|name| name.is_empty()).is_some() {}
                 check_columns(&table.columns).map_err(|why| fail(offset, &why))?;
                 continue;
             }
+            let record = match is_spaced {
+                true => without_padding(&record).ok_or_else(|| fail(offset, &SPACED_QUOTE))?,
+                false => record,
+            };
             let row = row_text(record.iter().take(table.columns.len()));
             if let Some(why) = table.row_problem(&record, width, &row) {
                 return Err(fail(offset, &why));
@@ -136,6 +143,19 @@ impl MapTable {
             None
         }
     }
+}
+
+/// Removes the spaces after the delimiters of a file that was typed as `a, b`. Returns `None` if they
+/// kept the parser from recognising a quote.
+fn without_padding(record: &StringRecord) -> Option<StringRecord> {
+    let each = record.iter().enumerate().map(|(position, value)| {
+        let trimmed = value.trim_start_matches(' ');
+        match position == 0 || trimmed.len() == value.len() {
+            true => Some(value),
+            false => (!trimmed.starts_with('"')).then_some(trimmed),
+        }
+    });
+    each.collect()
 }
 
 /// The records that have a value.

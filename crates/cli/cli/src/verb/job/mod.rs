@@ -266,7 +266,10 @@ pub async fn run(command: JobCommand, server: &Server, out: &CliOutput) -> CliRe
         JobCommand::Retry(args) => retry::run(&args, server, out).await?,
         JobCommand::Rm(args) => remove(&args, routes::JobRemove, server, out).await?,
         JobCommand::Update(args) => {
-            send_and_print(args.apply(routes::JobUpdate.at(&args.job)), server, out).await?;
+            let request = args.apply(routes::JobUpdate.at(&args.job));
+            let id = server.call(request).await?.id.to_string();
+            // Only a single job's view has the spec with the new limits.
+            send_and_print(routes::JobGet.at(id), server, out).await?;
             args.note_effects(server, out).await;
         }
         JobCommand::Pause { job } => send_and_print(routes::JobPause.at(job), server, out).await?,

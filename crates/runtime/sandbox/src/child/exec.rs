@@ -25,8 +25,8 @@ pub struct ExecTarget {
     pub uses_host_files: bool,
     /// See [`prism_runtime::Launch::forbids_setuid`].
     pub forbids_setuid: bool,
-    /// Whether the sandbox may use memory that it has not reserved.
-    pub is_overcommitted: bool,
+    /// Whether the kernel kills the sandbox's commands before other work when the node runs out of memory.
+    pub is_first_victim: bool,
 }
 
 /// Starts a program in an existing sandbox as a child of the supervisor, then exits.
@@ -52,7 +52,7 @@ pub fn enter_sandbox(
 ) -> SetupResult<()> {
     creds::umask(0);
     join_cgroup(ctx.has_cgroups, join_files)?;
-    if target.is_overcommitted {
+    if target.is_first_victim {
         // This protects reserved work if memory runs out faster than the supervisor can react.
         crate::oom_score::become_first_victim();
     }

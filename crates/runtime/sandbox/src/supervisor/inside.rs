@@ -88,13 +88,14 @@ impl Supervisor {
         if !matches!(sandbox.kind, RunKind::Sandbox | RunKind::Task) || has_ended {
             return Err(LaunchError::NotSandbox(exec.inside.clone()));
         }
+        let is_overcommitted = sandbox.is_overcommitted_sandbox();
         let target = ExecTarget {
             init: sandbox.pid,
             limits: super::write_blocking::sandbox_process_limits(sandbox),
             workload: sandbox.process_settings.clone(),
             uses_host_files: sandbox.uses_host_files,
             forbids_setuid: sandbox.forbids_setuid,
-            is_overcommitted: sandbox.is_overcommitted_sandbox(),
+            is_first_victim: sandbox.is_first_victim(),
         };
         let driver = self.cgroup_driver.as_deref();
         let open = sandbox.slot.as_ref().and_then(|slot| slot.group.as_ref());
@@ -120,7 +121,7 @@ impl Supervisor {
             sandbox.execs.push(index);
             unreported_kill = sandbox.unreported_kill.take();
         }
-        if target.is_overcommitted {
+        if is_overcommitted {
             self.memory_guard.start();
         }
         let limits = Limits {

@@ -169,6 +169,14 @@ impl Run {
         self.kind == RunKind::Sandbox && self.limits.memory_reserved.is_some()
     }
 
+    /// Whether the run is a sandbox that has reserved no more than the default. The kernel ignores
+    /// reservations, so a higher OOM score would make a larger one worthless.
+    pub fn is_first_victim(&self) -> bool {
+        const SMALL_RESERVATION: prism_types::Bytes = prism_types::Bytes::mib(64);
+        let reserved = self.limits.memory_reserved;
+        self.kind == RunKind::Sandbox && reserved.is_some_and(|it| it <= SMALL_RESERVATION)
+    }
+
     /// See [`prism_runtime::Launch::is_instance`]. A workload's kind is `Task` or `Unsandboxed`.
     pub fn is_instance(&self) -> bool {
         self.kind == RunKind::Sandbox || self.id.is_instance()

@@ -14,6 +14,8 @@ pub const CASES: &[Case] = cases![
     a_shortage_kills_only_work_above_its_reservation,
     #[needs(root)]
     reserved_work_survives_a_neighbours_sudden_growth,
+    #[needs(root)]
+    only_a_small_reservation_raises_the_oom_score,
 ];
 
 /// Starts the sandbox `name` and its command `NAME-dd`, which allocates `used` MiB and then blocks.
@@ -77,6 +79,16 @@ fn a_shortage_kills_only_work_above_its_reservation() {
         node.rt().usage(&id("above")).is_ok(),
         "the sandbox itself continues"
     );
+}
+
+fn only_a_small_reservation_raises_the_oom_score() {
+    let node = Node::new();
+    let score = |name, reserved| {
+        let pid = allocate(&node, name, 1, reserved);
+        std::fs::read_to_string(format!("/proc/{pid}/oom_score_adj")).unwrap()
+    };
+    assert_eq!(score("small", Some(64)).trim(), "1000");
+    assert_eq!(score("large", Some(128)), score("stated", None));
 }
 
 /// Either the supervisor or the kernel reacts first.

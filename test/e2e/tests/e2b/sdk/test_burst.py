@@ -43,7 +43,7 @@ async def evaluate(archive: bytes, everyone: asyncio.Barrier) -> None:
     await sandbox.files.write("test_sum.py", TEST)
     result = await sandbox.commands.run("PYTHONPATH=pytest.zip python3 -m pytest -q test_sum.py", timeout=TIME_LIMIT)
     assert "1 passed" in result.stdout
-    # No sandbox makes room for another.
+    # All sandboxes must run at the same time.
     await everyone.wait()
     await asyncio.sleep(HOLD_SECONDS)
     assert await sandbox.is_running()

@@ -159,6 +159,14 @@ pub fn is_beneath(path: &str) -> bool {
 }
 
 impl Manifest {
+    /// A digest without modification times, so that writing the same files again does not change it.
+    pub fn into_content_digest(mut self) -> prism_types::Digest {
+        for entry in &mut self.entries {
+            entry.modified = Default::default();
+        }
+        prism_types::Digest::of(&self.to_bytes())
+    }
+
     /// Lists a spec's inline files, for uploading them as a tree.
     ///
     /// # Errors

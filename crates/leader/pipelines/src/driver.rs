@@ -8,6 +8,7 @@ use futures::{StreamExt, future, stream};
 use prism_background::{CallFailure, CallOutcome};
 use prism_gateway::resources::stage_cache;
 use prism_gateway::service::App;
+use prism_spec::InputPart;
 use prism_state::{Job, PipelineCommand, PipelineRun, StageStep, State};
 use prism_types::{
     Backoff, ConditionKind, JobId, PipelineId, Reason, Rejection, StageState, TaskState,
@@ -22,6 +23,8 @@ const ROUND_INTERVAL: Duration = Duration::from_secs(2);
 /// The pauses while a stage waits for a node to answer.
 const NODE_BACKOFF: Backoff = Backoff::from_millis(20, 1_000);
 const FAILURE_BACKOFF: Backoff = Backoff::from_millis(100, 10_000);
+/// The pause between checks of a queued job's inputs, which can cost a bucket request for each task.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(60);
 /// The stages of one run that are advanced at once.
 const STAGES_AT_ONCE: usize = 8;
 
@@ -62,12 +65,15 @@ async fn drive(app: Arc<App>, first: Arc<PipelineRun>) {
         .every(ROUND_INTERVAL)
         .with_backoff(FAILURE_BACKOFF);
     let (mut waiting_since, mut node_pause) = (BTreeMap::new(), Duration::ZERO);
+    let mut verified = BTreeMap::new();
     while let Some(jobs) = control.read(|s| Some(open_jobs(active(s, id)?))).await {
         // Only this task gives the run a job, so the list is still complete in the round.
         let ids = jobs.iter().map(|job| job.0).chain([id.0]);
         let waiters = Vec::from_iter(ids.map(|id| control.await_change(id)));
         let changed = future::select_all(waiters.iter().map(|it| Box::pin(it.change())));
-        let progress = runner.round(round(&app, id, &mut waiting_since)).await;
+        let progress = runner
+            .round(round(&app, id, &mut waiting_since, &mut verified))
+            .await;
         node_pause = match progress {
             Some(StageProgress::AskAgain) => NODE_BACKOFF.after(node_pause),
             _ => Duration::ZERO,
@@ -108,11 +114,27 @@ fn job_facts(state: &State, job: &Job) -> JobFacts {
     }
 }
 
-/// Takes the next step of every stage. `waiting_since` has the stages that wait for a node.
+/// The trial of `producer` that a stage reads, unless the stage reads other tasks of it too.
+fn only_trial(state: &State, (run, index): (&PipelineRun, usize), producer: JobId) -> Option<u32> {
+    if let Some(job) = run.stages[index].job.and_then(|id| state.job(id)) {
+        let inputs = job.record().resolved.inputs.iter();
+        let trials = inputs.filter(|it| it.job == producer).map(|it| it.trial());
+        return trials.reduce(|a, b| a.filter(|_| a == b)).flatten();
+    }
+    let sweep = state.job(producer)?;
+    let inputs = state.stage_spec(run.id, index)?.attached.job_inputs.iter();
+    let mut own = inputs.filter(|it| it.source == sweep.spec().name.as_str());
+    let best = sweep.sweep()?.best()?.index;
+    own.all(|it| it.part == InputPart::Best).then_some(best)
+}
+
+/// Takes the next step of every stage. `waiting_since` has the stages that wait for a node, and
+/// `verified` has the jobs whose doubtful inputs were recently checked.
 async fn round(
     app: &Arc<App>,
     id: PipelineId,
     waiting_since: &mut BTreeMap<usize, Instant>,
+    verified: &mut BTreeMap<JobId, Instant>,
 ) -> CallOutcome<StageProgress> {
     let gather = |s: &State| {
         let run = Arc::clone(active(s, id)?);
@@ -120,9 +142,15 @@ async fn round(
         let facts = RunFacts::from_iter(jobs.map(|job| (job.id(), job_facts(s, job))));
         Some((run, facts))
     };
-    let Some((run, facts)) = app.control.read(gather).await else {
+    let Some((run, mut facts)) = app.control.read(gather).await else {
         return Ok(StageProgress::Done);
     };
+    verified.retain(|_, at| at.elapsed() < RECHECK_INTERVAL);
+    for (_, job) in facts.iter_mut().filter(|(id, _)| verified.contains_key(id)) {
+        job.doubtful_producers.clear();
+    }
+    let is_doubtful = |job: &JobFacts| !job.doubtful_producers.is_empty();
+    let doubtful = Vec::from_iter(facts.iter().filter(|it| is_doubtful(it.1)).map(|it| *it.0));
     let (run, facts, earlier) = (&*run, &facts, &std::mem::take(waiting_since));
     let steps = stream::iter(0..run.stages.len()).map(|index| async move {
         let since = earlier.get(&index).copied().unwrap_or_else(Instant::now);
@@ -133,7 +161,11 @@ async fn round(
     let mut progress = Ok(StageProgress::Done);
     for (index, since, outcome) in outcomes {
         match outcome {
-            Ok(StageProgress::Done) => continue,
+            Ok(StageProgress::Done) => {
+                let checked = run.stages[index].job.filter(|id| doubtful.contains(id));
+                verified.extend(checked.map(|id| (id, Instant::now())));
+                continue;
+            }
             Ok(StageProgress::AskAgain) => progress = progress.and(Ok(StageProgress::AskAgain)),
             Err(why) => {
                 let stage = &run.stages[index].name;
@@ -156,7 +188,9 @@ async fn advance(
 ) -> Result<StageProgress, Rejection> {
     let (stage, mut outputs) = (&run.stages[index], BTreeMap::new());
     for job in plan::outputs_to_check(run, stage, facts) {
-        outputs.insert(job, stage_cache::outputs_status(app, job, waited).await);
+        let trial = app.control.read(|s| only_trial(s, (run, index), job)).await;
+        let status = stage_cache::outputs_status(app, job, trial, waited).await;
+        outputs.insert(job, status);
     }
     let step = match plan::next_action(run, stage, facts, &outputs) {
         StageAction::Idle => return Ok(StageProgress::Done),

@@ -7,7 +7,7 @@ use std::time::Duration;
 use prism_gateway::resources::stage_cache::{self, CacheDecision, EarlierStage, StageQuery};
 use prism_gateway::resources::{contents, jobs};
 use prism_gateway::service::App;
-use prism_spec::{StageKey, StageReason};
+use prism_spec::{JobSpec, StageKey, StageReason};
 use prism_state::{PipelineRun, StageOrigin, StageRecord, StageStep, State, Submission};
 use prism_types::{JobId, Outcome, Rejection};
 
@@ -42,15 +42,19 @@ async fn try_start(
     let stage = &run.stages[index];
     let read = |s: &State| {
         let stored = Arc::clone(s.stage_spec(run.id, index)?);
-        Some((stored, earlier_stages(s, run, stage)))
+        let lookup = match own_jobs_only(run, stage, &stored) {
+            Some(own) => (Some(true), own),
+            None => (cache_setting(run, stage), earlier_stages(s, run, stage)),
+        };
+        Some((stored, lookup))
     };
-    let Some((stored, earlier)) = app.control.read(read).await else {
+    let Some((stored, (cache, earlier))) = app.control.read(read).await else {
         return Ok(StageProgress::Done);
     };
     let mut spec = run.resolve_stage(&stored);
     let query = StageQuery {
         spec: &spec,
-        cache: cache_setting(run, stage),
+        cache,
         earlier: &earlier,
     };
     let (ms, entropy) = app.control.new_id_parts();
@@ -102,6 +106,21 @@ pub(crate) fn cache_setting(run: &PipelineRun, stage: &StageRecord) -> Option<bo
         true => Some(false),
         false => stage.cache,
     }
+}
+
+/// The replaced jobs of a repeated stage that may not use earlier runs, newest first. Their
+/// surviving tasks belong to this run, and running them again would repeat their side effects.
+fn own_jobs_only(
+    run: &PipelineRun,
+    stage: &StageRecord,
+    spec: &JobSpec,
+) -> Option<Vec<EarlierStage>> {
+    let is_cacheable = cache_setting(run, stage).unwrap_or(spec.external_access().is_none());
+    let replaced = stage.earlier_jobs.iter().rev().map(|it| EarlierStage {
+        job: it.job,
+        key: it.key.clone(),
+    });
+    (!is_cacheable && !stage.earlier_jobs.is_empty()).then(|| replaced.collect())
 }
 
 /// The jobs that a stage of this name has had in this run and in earlier ones, newest first.

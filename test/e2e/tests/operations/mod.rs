@@ -6,6 +6,7 @@ mod digits_pipeline;
 mod durability;
 mod failover;
 mod pipeline_cache;
+mod pipeline_recovery;
 mod restarts;
 mod room;
 mod secrets;

@@ -35,6 +35,23 @@ echo 2 > $own/set/b; same "$(why)" 'input /work/set changed'"#,
 }
 
 #[test]
+fn a_stage_reads_the_outputs_of_a_removed_node_from_the_bucket() {
+    bash(
+        r#"server; worker far; far=$!
+printf '%s\n' 'pipeline: p' 'resources: {cpu: 50m, memory: 32Mi}' 'stages:' \
+    '  - {job: write, constraints: {node.name: far}, command: echo kept > out, outputs: [out]}' \
+    '  - {job: gate, constraints: {node.name: first}, command: sleep 600}' \
+    '  - {job: read, after: ["any:gate"], inputs: [{job: write, at: /in}], command: grep kept /in/out}' > p.yaml
+of() { prismctl pipeline get p -o json | field "next(it.$2 for it in stages if it.name == '$1')"; }
+is() { same "$(of "$1" status)" "$2"; }
+prismctl pipeline submit p.yaml; soon is write COMPLETED; soon is gate RUNNING; before=$(of write job)
+kill $far; wait $far; soon prismctl node rm far
+prismctl job cancel gate; soon is read COMPLETED
+same "$(of write job)" "$before""#,
+    );
+}
+
+#[test]
 fn rejected_credentials_are_renewed_from_the_endpoint() {
     bash(
         r#"server --bucket-credentials-url=$url/latest/meta-data/iam/security-credentials/

@@ -76,7 +76,7 @@ pub struct StageRecord {
     pub earlier_jobs: Vec<ReplacedJob>,
 }
 
-/// A job that a stage gave up in order to run again.
+/// A stage's earlier job, which a rerun of the stage replaced.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplacedJob {
     /// The job.
@@ -132,7 +132,7 @@ impl PipelineRun {
         stage.state == StageState::Waiting && stage.needs.iter().all(is_met)
     }
 
-    /// The number of jobs that stages have given up. A finished stage changes only when this does.
+    /// The number of replaced jobs in all stages. A finished stage changes only when this does.
     pub fn reruns(&self) -> usize {
         self.stages.iter().map(|it| it.earlier_jobs.len()).sum()
     }

@@ -16,12 +16,8 @@ use crate::{Config, launch};
 /// Returns a digest of each task's outputs, or `None` if they are not all on this node.
 pub fn check_outputs(config: &Config, tasks: &[TaskRef]) -> Vec<Option<Digest>> {
     let digest = |task: &TaskRef| {
-        let mut manifest = verified_manifest(config, *task).ok()?;
-        // A task that writes the same files again must not invalidate the stages that read them.
-        for entry in &mut manifest.entries {
-            entry.modified = Default::default();
-        }
-        Some(Digest::of(&manifest.to_bytes()))
+        let manifest = verified_manifest(config, *task).ok()?;
+        Some(manifest.into_content_digest())
     };
     tasks.iter().map(digest).collect()
 }

@@ -105,11 +105,11 @@ async fn input_content(
     let Some((tasks, has_directories)) = nodes.app.control.read(selected).await else {
         return Ok(None);
     };
+    let Some(digests) = nodes.readable_digests(&tasks).await? else {
+        return Ok(None);
+    };
     let mut content = Sha256::new();
-    for (saved, digest) in tasks.iter().zip(nodes.digests(&tasks).await?) {
-        let Some(digest) = digest else {
-            return Ok(None);
-        };
+    for (saved, digest) in tasks.iter().zip(digests) {
         if has_directories {
             content.update(saved.task.index.to_be_bytes());
         }

@@ -19,7 +19,7 @@ use prism_types::{JobId, Name};
 use crate::app::App;
 use crate::handler::api_error::ApiResult;
 use earlier::EarlierJob;
-use nodes::{NodeAway, NodeChecks};
+use nodes::{NodeAway, NodeChecks, SavedTask};
 use task_hits::TaskHits;
 
 /// The job of a stage in an earlier run.
@@ -76,10 +76,10 @@ pub struct StagePrediction {
     pub reason: StageReason,
 }
 
-/// Whether the nodes still have the outputs of a job's completed tasks.
+/// Whether a later stage can still read the outputs that it selects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OutputsStatus {
-    /// They have all of them.
+    /// The nodes or the bucket have all of them.
     Present,
     /// The job or a file was removed, or a node is gone.
     Lost,
@@ -145,11 +145,24 @@ pub async fn predict(
     })
 }
 
-/// Checks the outputs of a job. `waited` is the time since the first answer of `Unknown`.
-pub async fn outputs_status(app: &App, job: JobId, waited: Duration) -> OutputsStatus {
-    match NodeChecks::new(app, waited).count_missing(job).await {
-        Ok(Some(0)) => OutputsStatus::Present,
-        Ok(_) => OutputsStatus::Lost,
+/// Checks the outputs of one `trial` of a job, or else of all its completed tasks. `waited` is the
+/// time since the first answer of `Unknown`.
+pub async fn outputs_status(
+    app: &App,
+    job: JobId,
+    trial: Option<u32>,
+    waited: Duration,
+) -> OutputsStatus {
+    let selected = |state: &State| match trial {
+        Some(index) => SavedTask::of(app, state, job, &state.task(job, index)?).map(|it| vec![it]),
+        None => state.job(job).map(|_| SavedTask::all(app, state, job)),
+    };
+    let Some(tasks) = app.control.read(selected).await else {
+        return OutputsStatus::Lost;
+    };
+    match NodeChecks::new(app, waited).readable_digests(&tasks).await {
+        Ok(Some(_)) => OutputsStatus::Present,
+        Ok(None) => OutputsStatus::Lost,
         Err(NodeAway) => OutputsStatus::Unknown,
     }
 }

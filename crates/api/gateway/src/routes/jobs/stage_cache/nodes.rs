@@ -16,6 +16,8 @@ const AWAY_MAX: Duration = Duration::from_secs(30);
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum number of tasks in one call.
 pub(super) const CALL_TASKS_MAX: usize = 2_048;
+/// Manifests that are requested from the bucket at the same time.
+const CONCURRENT_MANIFESTS: usize = 16;
 
 /// A node does not answer, and is still worth waiting for.
 #[derive(Debug)]
@@ -117,6 +119,36 @@ impl<'a> NodeChecks<'a> {
         };
         let digests = self.digests(&tasks).await?;
         Ok(Some(digests.iter().filter(|it| it.is_none()).count()))
+    }
+
+    /// Returns the digests of the tasks' outputs if a later stage can read them all. Unlike reuse,
+    /// which links files on their node, reading also works from the bucket.
+    pub async fn readable_digests(
+        self,
+        tasks: &[SavedTask],
+    ) -> Result<Option<Vec<Digest>>, NodeAway> {
+        let mut digests = self.digests(tasks).await?;
+        let missing = Vec::from_iter((0..tasks.len()).filter(|at| digests[*at].is_none()));
+        for batch in missing.chunks(CONCURRENT_MANIFESTS) {
+            let calls = Vec::from_iter(batch.iter().map(|at| self.digest_of_copy(tasks[*at])));
+            for (at, digest) in batch.iter().zip(futures::future::join_all(calls).await) {
+                if digest.is_none() {
+                    return Ok(None);
+                }
+                digests[*at] = digest;
+            }
+        }
+        Ok(digests.into_iter().collect())
+    }
+
+    /// A manifest is uploaded after its files, so a copy of it proves that they exist. The task's
+    /// own node proves nothing, because it also serves a manifest whose files it has lost.
+    async fn digest_of_copy(self, saved: SavedTask) -> Option<Digest> {
+        let lookup = self.app.control.task_outputs(saved.task);
+        let answer = tokio::time::timeout(CALL_TIMEOUT, lookup).await.ok()?;
+        let found = answer.ok().flatten()?;
+        let is_usable = Some(found.node.id) != saved.node && found.manifest.refused.is_empty();
+        is_usable.then(|| found.manifest.into_content_digest())
     }
 
     /// Returns the digest of each task's outputs, or `None` for those that are gone.

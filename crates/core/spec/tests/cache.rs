@@ -111,6 +111,16 @@ fn the_producer_of_an_input_does_not_count() {
 }
 
 #[test]
+fn a_producer_in_after_counts_if_the_stage_can_see_its_effects() {
+    let reading = |job: &str| {
+        let rest = format!("inputs: [{{job: {job}, at: /in}}]\nafter: [{job}]\nsecrets: [key]");
+        spec(JOB, &rest)
+    };
+    let named = changes(&reading("one"), &reading("two"));
+    assert_eq!(named, "a stage in `after` ran again");
+}
+
+#[test]
 fn a_project_counts_by_content_and_names_its_changed_files() {
     let with = |tree: &Manifest| {
         let mut spec = spec(JOB, "");

@@ -4,7 +4,10 @@ use std::sync::Arc;
 
 use prism_spec::JobSpec;
 use prism_state::internals::decide_reuse;
-use prism_state::{Change, ClusterCommand, JobCommand, ResultRecord, Submission, encode_batch};
+use prism_state::{
+    Change, ClusterCommand, JobCommand, PIPELINE_LABEL, ResultRecord, Submission, encode_batch,
+    infeasible_reason,
+};
 use prism_state_kit::{World, array, exit, job_id, node_id, success, sweep};
 use prism_types::{JobId, JobState, Reason, Rejection, TaskState};
 
@@ -134,5 +137,19 @@ fn a_record_must_be_the_only_success_of_a_task_of_the_job() {
     ] {
         let refusal = submit(&mut w, spec, &reused).unwrap_err();
         assert_eq!(refusal.reason, Reason::Invalid);
+    }
+}
+
+#[test]
+fn a_stage_saves_outputs_only_on_nodes_that_can_verify_them() {
+    let world = World::new(1, 2);
+    let mut node = world.state.node(node_id(0)).unwrap().record().clone();
+    let mut stage = array(1);
+    stage.labels.insert(PIPELINE_LABEL.into(), "p".into());
+    stage.project.outputs.paths.push("out".into());
+    for (format, is_refused) in [(4, true), (5, false)] {
+        node.facts.data_format = format;
+        let why = format!("{:?}", infeasible_reason(&node, &stage));
+        assert_eq!(why.contains("pipeline stages"), is_refused, "{why}");
     }
 }

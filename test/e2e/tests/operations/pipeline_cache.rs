@@ -23,7 +23,7 @@ stages:
     inputs: [{job: each, at: /in}]
     command: cat /in/*/out | xargs
 END
-again() { on s1 pipeline submit p.yaml > /dev/null; on s1 pipeline wait p --timeout 2m > /dev/null; }
+again() { on s1 pipeline submit p.yaml > /dev/null; on s1 pipeline wait p > /dev/null; }
 why() { on s1 pipeline get p -o json | field "stages.$1.reason"; }
 job_of() { on s1 pipeline get p -o json | field "stages.$1.job"; }
 runs() { on s1 job results "$(job_of 0)" -o ndjson | grep -o '"run": *[0-9]*' | tr -dc '0-9\n'; }
@@ -57,7 +57,7 @@ echo d >> lines; again; same "$(why 0)" '4 tasks are new or changed; variable PR
 #[test]
 fn a_failed_stage_continues_after_its_limit_is_raised() {
     let script = r#"printf '%s\n' a demanding > lines
-again || true; says BLOCKED on s1 pipeline get p
+ends 3 again; says BLOCKED on s1 pipeline get p
 sed -i 's/^retries: 0/&\ngrace: 77s/' p.yaml; again
 same "$(why 0)" '1 task did not complete earlier; 1 of 2 tasks reused'
 sed -i 's/32Mi/48Mi/' p.yaml; again; same "$(why 0) $(why 1)" 'cached cached'

@@ -249,10 +249,8 @@ impl KeyParts {
 /// The jobs in `after` that may have passed data through a volume or the network.
 fn side_effect_sources(spec: &JobSpec) -> BTreeSet<&str> {
     let can_see_effects = spec.external_access().is_some();
-    let is_input = |job: &str| spec.attached.job_inputs.iter().any(|it| it.source == job);
     let jobs = spec.after.iter().map(|entry| after_target(entry));
-    jobs.filter(|job| can_see_effects && !is_input(job))
-        .collect()
+    jobs.filter(|_| can_see_effects).collect()
 }
 
 impl JobSpec {

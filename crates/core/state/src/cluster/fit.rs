@@ -13,6 +13,7 @@ use prism_types::{FailureCause, MilliGpu, Right, VolumeAccess, driver_feature};
 use super::gpu_fit::lacks_gpus;
 use super::guest_fit::{guest_mismatch, lacks_host_image, lacks_shared_volumes};
 use super::model_fit::lacks_model_support;
+use super::stage_fit::lacks_stage_support;
 use crate::NodeRecord;
 use crate::pools::pool_node_mismatch;
 
@@ -61,6 +62,9 @@ impl fmt::Display for NodeMismatch {
 /// Why `node` can never run a task of this job; `None` if it can.
 pub fn infeasible_reason(node: &NodeRecord, spec: &JobSpec) -> Option<NodeMismatch> {
     if let Some(mismatch) = pool_node_mismatch(node, &spec.namespace, &spec.attached) {
+        return Some(mismatch);
+    }
+    if let Some(mismatch) = lacks_stage_support(node, spec) {
         return Some(mismatch);
     }
     if spec.project.needs_format_5()

@@ -25,4 +25,5 @@ mod record_conditions;
 pub(crate) mod retention;
 pub(crate) mod rotation;
 mod snapshot_fit;
+pub(crate) mod stage_fit;
 mod view;

@@ -5,6 +5,7 @@ use std::collections::btree_map::Entry;
 
 use prism_types::{JobId, Name, Resources};
 
+use crate::cluster::stage_fit::saves_stage_outputs;
 use crate::{Job, State};
 
 /// A job's sort key in the queue: highest priority first, then oldest.
@@ -52,7 +53,9 @@ impl TaskShape {
             constraints: spec.attached.placement.constraints.clone(),
             preempt: spec.attached.placement.preempt,
             uses_bucket: !spec.attached.inputs.is_empty(),
-            needs_format_5: spec.attached.needs_format_5() || spec.project.needs_format_5(),
+            needs_format_5: spec.attached.needs_format_5()
+                || spec.project.needs_format_5()
+                || saves_stage_outputs(spec),
             pools: spec.attached.offload.pools.clone(),
             has_local_secrets: uses_pools && spec.attached.has_local_secrets(),
             uses_services: uses_pools && !spec.attached.services.is_empty(),

@@ -61,9 +61,28 @@ fn a_fixed_stage_is_the_only_one_that_runs_again() {
 }
 
 #[test]
-fn a_job_that_reads_a_separate_run_is_told_to_use_a_pipeline() {
+fn a_job_that_reads_a_separate_run_is_refused() {
     let env = TestEnv::new();
     let text = "job: fit\ncommand: [ls]\ninputs: [{job: prepare, at: data}]\n";
     let refused = env.ctl(&["run", &env.write("job.yaml", text)]).expect(2);
     assert_contains!(refused.stderr, "pipeline");
+}
+
+#[test]
+fn a_stage_is_cached_until_a_file_of_its_python_environment_changes() {
+    let env = TestEnv::new();
+    let venv = env.path().join("venv");
+    let mut create = std::process::Command::new("/usr/bin/python3");
+    create.args(["-m", "venv", "--without-pip"]).arg(&venv);
+    assert!(create.status().expect("Python starts").success());
+    let text = format!(
+        "pipeline: p\npython: {}\nstages: [{{job: a, command: [python, -V]}}]\n",
+        venv.display()
+    );
+    let file = env.write("pipeline.yaml", text);
+    for (source, state) in [("1", "COMPLETED"), ("1", "CACHED"), ("2", "COMPLETED")] {
+        std::fs::write(venv.join("lib/module.py"), source).expect("the venv is writable");
+        let run = env.ctl(&["run", &file, "-o", "json"]).expect(0).json();
+        assert_eq!(states(&run), [state]);
+    }
 }

@@ -71,7 +71,7 @@ impl<'a> RunDemand<'a> {
     /// An upper bound of the memory in use at one time: that of a job and of all that can run beside it.
     pub(crate) fn peak_memory(&self, machine: &Resources) -> Bytes {
         let jobs = || self.jobs.iter().enumerate();
-        // A lone job keeps room for one task, which `job retry` may restart.
+        // A lone job keeps memory for one task, which `job retry` may restart.
         let unfinished = jobs().filter(|(_, job)| job.tasks_left > 0 || self.jobs.len() == 1);
         let with_concurrent = unfinished.map(|(position, job)| {
             let concurrent = jobs().filter(|(at, other)| {

@@ -12,7 +12,8 @@ use futures::future::try_join_all;
 use parking_lot::Mutex;
 use prism_api::{ContentsOffer, MissingContent, routes};
 use prism_spec::{
-    BATCH_BYTES, BuildSpec, ContentRange, Manifest, ManifestEntry, Submission, VolumeSpec,
+    BATCH_BYTES, BuildSpec, ContentRange, Manifest, ManifestEntry, StageSubmission, Submission,
+    VolumeSpec,
 };
 use prism_types::{FailureCause, Right};
 use serde_json::Value;
@@ -112,13 +113,15 @@ impl SharedUploads {
             };
             submission.spec.image = prism_spec::ImageRef::Named(image);
         }
-        let can_mount = !submission.spec.isolation.is_isolated()
-            || !submission.local.environments.is_empty()
-                && !crate::offload_args::may_leave(&submission.spec)
-                && can_mount_local_dirs(server).await == Some(true);
-        match can_mount {
+        match mounts_environments(server, submission).await {
             true => self.mount_environments(submission),
-            false => self.scan_environments(submission)?,
+            false => {
+                let manifests = self.scan_environments(submission)?;
+                let dirs = std::mem::take(&mut submission.local.environments);
+                for (dir, manifest) in dirs.iter().zip(manifests) {
+                    add_tree(submission, Path::new(dir), manifest, dir);
+                }
+            }
         }
         let namespace = submission.spec.namespace.as_str();
         for (root, manifest) in &submission.local.uploads {
@@ -128,6 +131,34 @@ impl SharedUploads {
             }
         }
         Ok(())
+    }
+
+    /// Like [`Self::add`], for a stage of a pipeline. The cache cannot see into a mounted environment and
+    /// would treat it as any volume, so the stage gets the digest of its contents and stays cacheable.
+    ///
+    /// # Errors
+    /// See [`body`].
+    pub async fn add_stage(
+        &mut self,
+        server: &Server,
+        stage: &mut StageSubmission,
+    ) -> Result<(), Failure> {
+        let submission = &mut stage.submission;
+        let is_self_contained = submission.spec.external_access().is_none();
+        if stage.cache.unwrap_or(is_self_contained)
+            && !submission.local.environments.is_empty()
+            && mounts_environments(server, submission).await
+        {
+            let manifests = self.scan_environments(submission);
+            let advice = "set `cache: false` to use it without reading it";
+            let manifests = manifests.map_err(|e| e.next(advice))?;
+            let versions = String::from_iter(manifests.iter().map(Manifest::version));
+            let digest = prism_types::Digest::of(versions.as_bytes()).to_string();
+            let variable = prism_spec::PACKAGES_VARIABLE.to_owned();
+            submission.spec.env.insert(variable, digest);
+            stage.cache = Some(true);
+        }
+        self.add(server, submission).await
     }
 
     fn mount_environments(&mut self, submission: &mut Submission) {
@@ -143,26 +174,32 @@ impl SharedUploads {
         }
     }
 
-    fn scan_environments(&mut self, submission: &mut Submission) -> Result<(), Failure> {
+    /// Returns the manifest of each directory in `local.environments`.
+    fn scan_environments(&mut self, submission: &Submission) -> Result<Vec<Manifest>, Failure> {
         let is_optimised = bytecode::is_optimised(&submission.spec);
         let hidden = base_packages::hidden(submission);
-        for dir in std::mem::take(&mut submission.local.environments) {
-            let manifest =
-                match self
-                    .environments
-                    .entry((dir.clone(), is_optimised, hidden.clone()))
-                {
-                    Entry::Occupied(scanned) => scanned.into_mut(),
-                    Entry::Vacant(unscanned) => unscanned.insert(
-                        scan::environment(Path::new(&dir), is_optimised, &hidden).map_err(|e| {
-                            Failure::file(format!("cannot read the environment {dir}: {e}"))
-                        })?,
-                    ),
-                };
-            add_tree(submission, Path::new(&dir), manifest.clone(), &dir);
-        }
-        Ok(())
+        let scan = |dir: &String| {
+            let key = (dir.clone(), is_optimised, hidden.clone());
+            Ok(match self.environments.entry(key) {
+                Entry::Occupied(scanned) => scanned.get().clone(),
+                Entry::Vacant(unscanned) => {
+                    let manifest = scan::environment(Path::new(dir), is_optimised, &hidden);
+                    let failure =
+                        |e| Failure::file(format!("cannot read the environment {dir}: {e}"));
+                    unscanned.insert(manifest.map_err(failure)?).clone()
+                }
+            })
+        };
+        submission.local.environments.iter().map(scan).collect()
     }
+}
+
+/// Whether tasks get the local environments as host mounts instead of uploads.
+async fn mounts_environments(server: &Server, submission: &Submission) -> bool {
+    !submission.spec.isolation.is_isolated()
+        || !submission.local.environments.is_empty()
+            && !crate::offload_args::may_leave(&submission.spec)
+            && can_mount_local_dirs(server).await == Some(true)
 }
 
 async fn missing(

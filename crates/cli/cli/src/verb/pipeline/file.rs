@@ -143,7 +143,7 @@ impl PreparedPipeline {
         }
         let (mut pipeline, mut uploads) = (self.submission.clone(), SharedUploads::default());
         for stage in &mut pipeline.stages {
-            uploads.add(server, &mut stage.submission).await?;
+            uploads.add_stage(server, stage).await?;
         }
         let mut request = routes::PipelineSubmit
             .untyped()

@@ -202,7 +202,7 @@ evaluate  WAITING  -                              -  -    after train
     }
 
     #[test]
-    fn a_dry_run_says_which_stages_would_run() {
+    fn a_dry_run_lists_the_stages_that_would_run() {
         assert_eq!(
             plan_table(&half_done()).render(None, |_| None),
             "\

@@ -37,8 +37,8 @@ mod openapi;
 mod orphan;
 mod overview;
 mod pipeline;
-mod policy;
 mod placement;
+mod policy;
 mod pool;
 mod request;
 mod route;
@@ -116,8 +116,8 @@ pub use overview::{
     overview_event_kinds,
 };
 pub use pipeline::{GitStateView, PipelineView, StageView};
-pub use policy::{Policy, Replay};
 pub use placement::{GpuView, ScoreTermView};
+pub use policy::{Policy, Replay};
 pub use pool::{MachineView, PoolCandidateView, PoolRemoval, PoolState, PoolView};
 pub use request::{ApiRequest, Untyped};
 pub use route::{Access, Denied, Method, Op, Param, ParamKind, Payload, Route, RouteScope};

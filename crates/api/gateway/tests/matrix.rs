@@ -100,7 +100,8 @@ impl Fixture {
         match route.resource_type {
             Noun::Jobs if route.path.contains("/pipelines/") => {
                 let name = format!("spare-{:x}", self.server.control.new_id_parts().1);
-                let body = json!({"pipeline": name, "stages": [{"job": "stage", "command": ["x"]}]});
+                let body =
+                    json!({"pipeline": name, "stages": [{"job": "stage", "command": ["x"]}]});
                 let create = Request::post("/api/v1/pipelines?namespace=amber", body.to_string());
                 let run = self.server.send(create.token(&self.admin)).await.ok();
                 run.json()["id"].as_str().unwrap().to_owned()

@@ -65,7 +65,7 @@ impl<'a> CandidateNode<'a> {
     }
 
     /// The capacity that the work may take here.
-    pub fn room_for(&self, need: &PlacementNeeds<'_>) -> Resources {
+    pub fn usable_for(&self, need: &PlacementNeeds<'_>) -> Resources {
         let mut room = self.usable(need, *self.free_for(need.claimant));
         if let Some((gpus, rules)) = self.mixed_gpus.as_deref().zip(need.rules())
             && !self.is_available_to(need.claimant)
@@ -558,7 +558,7 @@ impl<'a> CandidatePool<'a> {
         let candidate = &self.nodes[candidate];
         let resources = need.resources_on(candidate.node);
         resources.fits(candidate.free_for(need.claimant))
-            && (candidate.mixed_gpus.is_none() || resources.fits(&candidate.room_for(need)))
+            && (candidate.mixed_gpus.is_none() || resources.fits(&candidate.usable_for(need)))
             && candidate.suits(need)
     }
 

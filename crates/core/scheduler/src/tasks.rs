@@ -175,7 +175,7 @@ fn grant_slots_once<'a>(
         }
         let task_slots = need
             .resources
-            .times_in(&pool.nodes[node_index].room_for(&need), more);
+            .times_in(&pool.nodes[node_index].usable_for(&need), more);
         let before = share.task_slots;
         let tasks = share.grant_slots(pool, node_index, task_slots);
         *task_budget = task_budget.saturating_sub(tasks);

@@ -14,6 +14,7 @@ pub(crate) mod decide;
 pub(crate) mod dependencies;
 pub(crate) mod failed_attempt;
 pub(crate) mod index;
+pub(crate) mod inputs;
 pub(crate) mod job;
 pub(crate) mod key;
 pub(crate) mod list;

@@ -147,7 +147,11 @@ impl<'a> NodeChecks<'a> {
         let lookup = self.app.control.task_outputs(saved.task);
         let answer = tokio::time::timeout(CALL_TIMEOUT, lookup).await.ok()?;
         let found = answer.ok().flatten()?;
-        let is_usable = Some(found.node.id) != saved.node && found.manifest.refused.is_empty();
+        // `saved.node` is this server if the task's node was removed, and it then reads the bucket.
+        let ran_on = |state: &State| state.task(saved.task.job, saved.task.index)?.node;
+        let is_removed = self.app.control.read(ran_on).await.is_none();
+        let is_copy = is_removed || Some(found.node.id) != saved.node;
+        let is_usable = is_copy && found.manifest.refused.is_empty();
         is_usable.then(|| found.manifest.into_content_digest())
     }
 

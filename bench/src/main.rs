@@ -18,6 +18,7 @@ mod e2b_start;
 mod exhaustion;
 mod failover;
 mod fleet;
+mod forks;
 mod host;
 mod idle_footprint;
 mod image_layers;
@@ -180,6 +181,11 @@ const BENCHES: &[Bench] = &[
         name: "failover",
         about: "write downtime and data loss when the leader is killed under load",
         run: failover::run,
+    },
+    Bench {
+        name: "forks",
+        about: "time, memory and disk space of 100 forks of an agent with 200 MiB of files, on three servers",
+        run: forks::run,
     },
     Bench {
         name: "idle-footprint",

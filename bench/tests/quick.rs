@@ -128,6 +128,12 @@ fn agent_turn() {
 }
 
 #[test]
+fn forks() {
+    let metrics = ["total_s", "memory_mib", "disk_mib", "first_turn_s"];
+    check("forks", &metrics, &[]);
+}
+
+#[test]
 fn pools() {
     check("pools", &["request_p50_ms", "idle_cpu_percent"], &[]);
 }

@@ -4,7 +4,7 @@
 //! alternately. Each sample adds a turn, so the cold wakes come first.
 
 mod chat;
-mod storage;
+pub mod storage;
 
 use std::time::Duration;
 

@@ -18,17 +18,18 @@ const STABLE_FOR: Duration = Duration::from_secs(100);
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(600);
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
+/// The size of a directory tree.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-struct DiskUsage {
+pub struct DiskUsage {
     files: u64,
     file_bytes: u64,
     /// Allocated blocks, including those of directories.
-    disk_bytes: u64,
+    pub disk_bytes: u64,
 }
 
 impl DiskUsage {
     /// Skips the files that the server removes meanwhile.
-    fn of(dir: &Path) -> Self {
+    pub fn of(dir: &Path) -> Self {
         let (mut usage, mut pending) = (Self::default(), vec![dir.to_owned()]);
         while let Some(dir) = pending.pop() {
             for entry in dir.read_dir().into_iter().flatten().flatten() {

@@ -15,6 +15,7 @@ pub const BENCHES: &[&str] = &[
     "agent-files",
     "agent-sleep",
     "agent-turn",
+    "forks",
     "model-calls",
     "workload-start",
     "workload-wake",

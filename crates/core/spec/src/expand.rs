@@ -91,6 +91,9 @@ impl JobSpec {
         env.set("PRISM_JOB_NAME", &self.name);
         env.set("PRISM_TASK_INDEX", index);
         env.set("PRISM_TASK_COUNT", self.task_count());
+        for (name, text) in self.project.hidden_position.replacements() {
+            env.set(name, text);
+        }
         env.set("PRISM_TASK_ATTEMPT", attempt);
         // The fencing token increases across attempts and jobs, so a service that has seen a higher
         // one can reject this run.

@@ -79,7 +79,7 @@ pub use best::BestRef;
 pub use bucket_input::{BucketInput, is_object_key};
 pub use build::BuildSpec;
 pub use cache::{
-    CauseKind, KeyParts, RunCause, StageKey, StageReason, TaskKeys, VisiblePosition, changed_files,
+    CauseKind, HiddenPosition, KeyParts, RunCause, StageKey, StageReason, TaskKeys, changed_files,
 };
 pub use contents::items_of;
 pub use document::{Document, file_to_json, locate_field, parse_file};

@@ -36,6 +36,9 @@ pub struct Project {
     /// A [`crate::MetricPattern`] that reads a sweep's objective from text.
     #[serde(skip_serializing_if = "is_default")]
     pub metric_pattern: Option<String>,
+    /// The variables that a pipeline's cache keeps from the tasks.
+    #[serde(skip_serializing_if = "is_default")]
+    pub hidden_position: crate::HiddenPosition,
 }
 
 /// An uploaded directory. At the working directory, each task gets its own writable view; elsewhere it is read-only.
@@ -258,9 +261,12 @@ impl Manifest {
 }
 
 impl Project {
-    /// Whether it has columns, flags or a pattern, which only data format 5 can hold.
+    /// Whether it has a field that only data format 5 can hold.
     pub fn needs_format_5(&self) -> bool {
-        !self.columns.is_empty() || !self.flags.is_empty() || self.metric_pattern.is_some()
+        !self.columns.is_empty()
+            || !self.flags.is_empty()
+            || self.metric_pattern.is_some()
+            || !is_default(&self.hidden_position)
     }
 
     /// Whether the node must prepare anything. The other fields only change a task's command or result.

@@ -1,8 +1,8 @@
 //! Which changes to a stage invalidate its cached results, and how they are named.
 
 use prism_spec::{
-    CauseKind, Document, JobSpec, KeyParts, Manifest, ManifestEntry, RunCause, StageReason,
-    TASK_DIR, TaskKeys, VisiblePosition, Work, changed_files, parse_file,
+    CauseKind, Document, HiddenPosition, JobSpec, KeyParts, Manifest, ManifestEntry, RunCause,
+    StageReason, TASK_DIR, TaskKeys, Work, changed_files, parse_file,
 };
 use prism_types::TimeMs;
 use proptest::prelude::*;
@@ -33,7 +33,7 @@ fn changes(earlier: &JobSpec, spec: &JobSpec) -> String {
 fn reused(earlier: &JobSpec, spec: &JobSpec) -> Vec<(u32, u32)> {
     let is_shared = KeyParts::of(spec).shared_digest() == KeyParts::of(earlier).shared_digest();
     match TaskKeys::of(spec).zip(TaskKeys::of(earlier)) {
-        Some((new, old)) if is_shared => new.matches(&old, VisiblePosition::in_spec(spec)),
+        Some((new, old)) if is_shared => new.matches(&old, HiddenPosition::in_spec(spec)),
         _ => Vec::new(),
     }
 }
@@ -156,6 +156,23 @@ fn a_task_that_sees_its_position_must_keep_it() {
     assert_eq!(moved("{index}"), [(0, 0)]);
     assert_eq!(moved("$PRISM_TASK_INDEX"), [(0, 0)]);
     assert_eq!(moved("$PRISM_TASK_COUNT"), []);
+}
+
+#[test]
+fn a_task_cannot_read_a_position_that_its_key_ignores() {
+    let mut spec = map("$PRISM_TASK_COUNT", &["a", "b"]);
+    spec.project.hidden_position = HiddenPosition::in_spec(&spec);
+    let stored: JobSpec = serde_json::from_str(&serde_json::to_string(&spec).unwrap()).unwrap();
+    let task = stored.command_of(1, Default::default(), 1).unwrap();
+    let number = |name| task.env.get(name).unwrap().parse::<u32>().ok();
+    assert_eq!(number(HiddenPosition::INDEX), None);
+    assert_eq!(number(HiddenPosition::COUNT), Some(2));
+}
+
+#[test]
+fn the_shards_of_an_array_always_see_their_position() {
+    let hidden = HiddenPosition::in_spec(&spec(JOB, "array: 2"));
+    assert_eq!(hidden, HiddenPosition::default());
 }
 
 #[test]

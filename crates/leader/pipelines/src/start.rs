@@ -70,7 +70,11 @@ async fn try_start(
             key,
             reason,
             reused,
-        } => (origin(key, &reason), reused),
+            hidden,
+        } => {
+            spec.project.hidden_position = hidden;
+            (origin(key, &reason), reused)
+        }
     };
     let created = admission::create_volumes(app, run, id, &mut spec).await;
     created.map_err(|error| error.rejection)?;

@@ -11,6 +11,7 @@ pub use crate::data_tasks::freeze::FreezeThreads;
 pub use crate::data_tasks::write_gate::WriteGate;
 pub use crate::disk::{DiskCapacity, enforced_limit};
 pub use crate::facts::{keeps_files_on_disk, reclaimable_bytes, scarcer};
+pub use crate::host_programs::last_install;
 pub use crate::instances::agents::commands::exit_code;
 pub use crate::instances::input_ledger::{InputLedger, InputVerdict};
 pub use crate::instances::probes::http_get;

@@ -18,6 +18,7 @@ mod disk;
 mod entered_tasks;
 mod facts;
 mod held_starts;
+mod host_programs;
 mod inherited_env;
 mod inputs;
 mod instances;

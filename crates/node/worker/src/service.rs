@@ -165,6 +165,7 @@ impl NodeRpc for Service {
             CheckOutputs { tasks } => self.blocking(move |s| Ok(reuse::check_outputs(&s.config, &tasks))),
             LinkOutputs { job, tasks, has_outputs } => self.blocking(move |s| reuse::link_outputs(&s.config, job, &tasks, has_outputs).map_err(data::io_rejection)),
             BucketVersion { namespace, key } => self.blocking(move |s| crate::staging::bucket_inputs::version(&s.config, &namespace, &key).map_err(data::io_rejection)),
+            HostProgramsAge {} => self.blocking(|_| Ok(crate::host_programs::age())),
             TakeTraffic {} => self.take_traffic(),
             AppendMetrics { at, samples } => self.write_metrics(move |it| it.append(at, &samples)),
             RepairMetrics { at, workload, copy } => self.write_metrics(move |it| it.repair(at, workload, &copy)),

@@ -55,6 +55,15 @@ echo d >> lines; again; same "$(why 0)" '4 tasks are new or changed; variable PR
 }
 
 #[test]
+fn a_program_cannot_use_a_position_that_its_stage_does_not_mention() {
+    let script = r#"printf '%s\n' a b > lines
+echo 'printenv PRISM_TASK_"INDEX"' >> each.sh; again
+says 'mention-PRISM_TASK_INDEX' on s1 logs "$(job_of 0)" --task 1
+"#;
+    run(&[SETUP, script].concat());
+}
+
+#[test]
 fn a_failed_stage_continues_after_its_limit_is_raised() {
     let script = r#"printf '%s\n' a demanding > lines
 ends 3 again; says BLOCKED on s1 pipeline get p

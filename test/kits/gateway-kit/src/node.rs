@@ -330,6 +330,7 @@ impl NodeRpc for FakeNode {
             ImageLoad { path, name } => ready_future(Ok(name.unwrap_or(path))),
             ImportImage { path, name, .. } => ready_future(Ok(name.unwrap_or(path))),
             Images {} => ready_future(Ok(vec!["host".to_owned()])),
+            HostProgramsAge {} => ready_future(Ok(prism_types::Millis(u64::MAX))),
             Channel { call, .. } => ready_future(self.serve_channel(call)),
             SnapshotCall { call } => self.serve_snapshot(call),
             StartDataTask { .. } => ready_future(Ok(())),

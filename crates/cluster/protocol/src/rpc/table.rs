@@ -191,7 +191,7 @@ node_calls! {
     /// Whether the supervisor can change the time limit of running tasks. Needs a node with data format 5.
     CanChangeTimeLimits -> bool, since STREAMS;
     /// Returns a digest of each task's saved outputs, or `None` if the node lacks any of its files.
-    /// This and the next two calls need a node with data format 5.
+    /// This and the next three calls need a node with data format 5.
     CheckOutputs { tasks: Vec<prism_types::TaskRef> } -> Vec<Option<prism_types::Digest>>, since STREAMS;
     /// Gives the tasks of `job` with these indexes the logs and outputs of earlier tasks, as their
     /// first attempt. Returns `false` for a task whose outputs could not be linked.
@@ -199,6 +199,8 @@ node_calls! {
         -> Vec<bool>, since STREAMS;
     /// Returns a digest of the current version of a bucket input.
     BucketVersion { namespace: prism_types::Name, key: String } -> prism_types::Digest, since STREAMS;
+    /// Returns the time since a program or library of the image `host` was installed.
+    HostProgramsAge -> prism_types::Millis, since STREAMS;
 }
 
 impl NodeRequest {

@@ -3,13 +3,15 @@
 
 mod key;
 mod parts;
+mod position;
 mod reason;
 mod tasks;
 
 pub use key::{StageKey, changed_files};
 pub use parts::KeyParts;
+pub use position::HiddenPosition;
 pub use reason::{CauseKind, RunCause, StageReason};
-pub use tasks::{TaskKeys, VisiblePosition};
+pub use tasks::TaskKeys;
 
 use prism_types::Digest;
 use serde::Serialize;

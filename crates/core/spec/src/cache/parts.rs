@@ -158,6 +158,8 @@ impl KeyParts {
             columns,
             flags,
             metric_pattern,
+            // It follows from the command and files. Single tasks are reused only if it is equal.
+            hidden_position: _,
         } = project;
         for tree in trees {
             // The manifest's own digest covers modification times.

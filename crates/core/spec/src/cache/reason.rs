@@ -30,6 +30,8 @@ prism_types::named_enum! {
         Input = "input",
         /// The image changed.
         Image = "image",
+        /// A node that ran the earlier job has installed programs since.
+        HostPrograms = "host_programs",
         /// The subject is another field that changed.
         Setting = "setting",
         /// A job in `after` ran again, and the stage can see its side effects.
@@ -86,6 +88,7 @@ impl fmt::Display for RunCause {
             (Kind::File, path) => write!(f, "file {path} changed"),
             (Kind::Input, at) => write!(f, "input {at} changed"),
             (Kind::Image, _) => f.write_str("the image changed"),
+            (Kind::HostPrograms, _) => f.write_str("the programs on the host changed"),
             (Kind::Setting, field) => write!(f, "{field} changed"),
             (Kind::Upstream, _) => f.write_str("a stage in `after` ran again"),
             (Kind::Tasks, "") => f.write_str("the list of tasks changed"),

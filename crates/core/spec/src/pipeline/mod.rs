@@ -64,14 +64,7 @@ fn document(top: &Cursor<'_>) -> Result<PipelineDocument, SpecError> {
         "the pipeline has no stages",
         limits::STAGES_MAX,
         |written| {
-            let (stage, outline) = stage(top, written).map_err(|mut error| {
-                // A request often has a single line, so its errors name the stage.
-                if top.request && !error.field.starts_with("stages") {
-                    let field = format!("{written}.{}", error.field);
-                    field.trim_end_matches('.').clone_into(&mut error.field);
-                }
-                error
-            })?;
+            let (stage, outline) = stage(top, written)?;
             stages.push(Some(stage));
             outlines.push(outline);
             Ok(())
@@ -102,11 +95,14 @@ fn stage(
     };
     let (merged, file) = (defaults::merge(top, written, noun)?, top.location().file);
     let root = Cursor::root(&file, top.request, &merged);
-    let draft: UnresolvedJob = match noun {
-        "sweep" => decode::sweep(&root)?,
-        _ => decode::job(&root)?,
-    };
-    let outline = StageOutline::new(&root, noun, &draft)?;
+    let (draft, outline) = decode_merged(&root, noun).map_err(|mut error| {
+        // A request often has a single line, so its errors name the stage.
+        if top.request {
+            let field = format!("{written}.{}", error.field);
+            field.trim_end_matches('.').clone_into(&mut error.field);
+        }
+        error
+    })?;
     let stage = StageDocument {
         name: draft.spec.name.clone(),
         cache,
@@ -116,4 +112,16 @@ fn stage(
         },
     };
     Ok((stage, outline))
+}
+
+fn decode_merged(
+    root: &Cursor<'_>,
+    noun: &str,
+) -> Result<(UnresolvedJob, StageOutline), SpecError> {
+    let draft = match noun {
+        "sweep" => decode::sweep(root)?,
+        _ => decode::job(root)?,
+    };
+    let outline = StageOutline::new(root, noun, &draft)?;
+    Ok((draft, outline))
 }

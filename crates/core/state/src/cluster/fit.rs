@@ -70,7 +70,7 @@ pub fn infeasible_reason(node: &NodeRecord, spec: &JobSpec) -> Option<NodeMismat
     if spec.project.needs_format_5()
         && crate::DataFormat::from_reported(node.facts.data_format) < crate::DataFormat::Turns
     {
-        let message = "needs an upgrade for `map.columns`, `flags` and `objective.pattern`";
+        let message = "needs an upgrade for `map.columns`, `flags` and `objective.pattern`, and for pipelines";
         return Some(NodeMismatch::other(message));
     }
     if !spec.volumes.is_empty() && !node.rights().contains(Right::HostPaths) {

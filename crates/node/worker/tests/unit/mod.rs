@@ -9,6 +9,7 @@ mod data_confirmation;
 mod data_tasks_freeze;
 mod disk;
 mod facts;
+mod host_programs;
 mod input_ledger;
 mod instances_agents_commands;
 mod instances_listeners;

@@ -3,6 +3,7 @@
 
 mod causes;
 mod earlier;
+mod host_programs;
 mod key;
 mod nodes;
 mod program_files;
@@ -12,7 +13,7 @@ mod task_hits;
 use std::sync::Arc;
 use std::time::Duration;
 
-use prism_spec::{CauseKind, JobSpec, KeyParts, RunCause, StageKey, StageReason};
+use prism_spec::{CauseKind, HiddenPosition, JobSpec, KeyParts, RunCause, StageKey, StageReason};
 use prism_state::{ResultRecord, State};
 use prism_types::{JobId, Name};
 
@@ -62,6 +63,8 @@ pub enum CacheDecision {
         reason: StageReason,
         /// The results that the job starts with. Their outputs are already linked.
         reused: Vec<ResultRecord>,
+        /// The job must hide these variables, or its results would depend on more than their keys.
+        hidden: HiddenPosition,
     },
     /// A node with needed outputs may be back soon. Ask again with a new job ID.
     Wait,
@@ -116,6 +119,10 @@ pub async fn decide(
     if let (Some(job), Some(key)) = (found.whole, key.clone()) {
         return Ok(CacheDecision::Cached { job, key, reason });
     }
+    let hidden = match found.hits.hidden {
+        Some(hidden) => hidden,
+        None => program_files::hidden_position(app, query.spec).await,
+    };
     let reused = match reuse::prepare(app, id, query.spec, found.hits.found).await {
         Err(_) if nodes.may_wait() => return Ok(CacheDecision::Wait),
         reused => reused?,
@@ -125,6 +132,7 @@ pub async fn decide(
         key,
         reason,
         reused,
+        hidden,
     })
 }
 
@@ -218,7 +226,14 @@ async fn assess(
         }
         return Ok(StageAssessment::rerun(None, causes));
     }
-    let equal = earlier::with_key(&earlier, &key);
+    let mut equal = earlier::with_key(&earlier, &key);
+    if query.cache != Some(true) && !equal.is_empty() {
+        equal = host_programs::unchanged(nodes.app, equal).await;
+        if equal.is_empty() {
+            let causes = vec![CauseKind::HostPrograms.into()];
+            return Ok(StageAssessment::rerun(Some(key), causes));
+        }
+    }
     let mut lost = 0;
     for (job, _) in equal
         .iter()

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use prism_protocol::rpc;
-use prism_spec::{ContentRange, JobSpec, Manifest, TASK_DIR, VisiblePosition, limits};
+use prism_spec::{ContentRange, HiddenPosition, JobSpec, Manifest, TASK_DIR, limits};
 use prism_state::{blob_key, decode_blob, files_of};
 
 use crate::app::App;
@@ -40,24 +40,22 @@ pub(super) async fn manifests(app: &App, spec: &JobSpec) -> Option<Vec<Manifest>
     Some(manifests)
 }
 
-/// Searches the stage's spec and files for the variables with a task's position. `earlier` is a job
-/// with the same shared files, whose stored blobs stand in for those of the stage.
-pub(super) async fn visible_position(
-    app: &App,
-    spec: &JobSpec,
-    earlier: &JobSpec,
-) -> VisiblePosition {
-    let found = search(app, spec, earlier).await;
-    found.unwrap_or(VisiblePosition::ALL)
+/// Hides the variables with a task's position that the stage's spec and files do not mention.
+pub(super) async fn hidden_position(app: &App, spec: &JobSpec) -> HiddenPosition {
+    search(app, spec).await.unwrap_or_default()
 }
 
-async fn search(app: &App, spec: &JobSpec, earlier: &JobSpec) -> Option<VisiblePosition> {
-    let mut visible = VisiblePosition::in_spec(spec);
-    // A task matches only if its own files are equal too, so the earlier job has all that matter.
-    for sha256 in BTreeSet::from_iter(files_of(earlier).map(|file| &file.sha256)) {
+async fn search(app: &App, spec: &JobSpec) -> Option<HiddenPosition> {
+    let mut hidden = HiddenPosition::in_spec(spec);
+    if hidden == HiddenPosition::default() {
+        return None;
+    }
+    for sha256 in BTreeSet::from_iter(files_of(spec).map(|file| &file.sha256)) {
         let key = blob_key(sha256);
-        let stored = app.control.store().get(key.as_bytes(), None).await.ok()??;
-        visible = visible.with_text(decode_blob(key.as_bytes(), &stored.value).ok()?);
+        // A dry run has not stored its new files, whose tasks match no earlier one anyway.
+        if let Some(stored) = app.control.store().get(key.as_bytes(), None).await.ok()? {
+            hidden = hidden.with_text(decode_blob(key.as_bytes(), &stored.value).ok()?);
+        }
     }
     let mut programs = BTreeMap::new();
     for manifest in manifests(app, spec).await? {
@@ -71,7 +69,7 @@ async fn search(app: &App, spec: &JobSpec, earlier: &JobSpec) -> Option<VisibleP
         return None;
     }
     let bytes = read(app, spec, programs.into_values().collect()).await?;
-    prism_spawn::blocking(move || visible.with_text(&bytes))
+    prism_spawn::blocking(move || hidden.with_text(&bytes))
         .await
         .ok()
 }

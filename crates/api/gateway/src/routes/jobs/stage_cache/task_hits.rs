@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use prism_spec::{JobSpec, TaskKeys, VisiblePosition};
+use prism_spec::{HiddenPosition, JobSpec, TaskKeys};
 use prism_state::State;
 
 use super::earlier::EarlierJob;
@@ -28,6 +28,8 @@ pub(super) struct TaskHits {
     pub lost: usize,
     /// The variable because of which otherwise equal tasks did not match.
     pub position: Option<&'static str>,
+    /// The variables that the comparison took for hidden.
+    pub hidden: Option<HiddenPosition>,
 }
 
 async fn task_keys(spec: &Arc<JobSpec>) -> Option<TaskKeys> {
@@ -51,6 +53,8 @@ impl TaskHits {
         let Some(keys) = task_keys(spec).await else {
             return Ok(hits);
         };
+        let hidden = program_files::hidden_position(nodes.app, spec).await;
+        hits.hidden = Some(hidden);
         let has_aggregate = spec.sweep().is_some_and(|it| it.aggregate.is_some());
         let wanted = (spec.task_count() - u32::from(has_aggregate)) as usize;
         let (mut matched, mut completed) = (BTreeSet::new(), BTreeSet::new());
@@ -58,7 +62,7 @@ impl TaskHits {
             if hits.found.len() == wanted {
                 break;
             }
-            let mut pairs = hits.equal_tasks(nodes, (spec, &keys), job).await;
+            let mut pairs = hits.equal_tasks((spec, &keys, hidden), job).await;
             pairs.retain(|(index, _)| !hits.found.contains_key(index));
             matched.extend(pairs.iter().map(|(index, _)| *index));
             let read = |state: &State| completed_tasks(nodes, state, job, &pairs);
@@ -80,28 +84,25 @@ impl TaskHits {
         Ok(hits)
     }
 
-    /// Searches the programs only if their use of a task's position would change the answer.
     async fn equal_tasks(
         &mut self,
-        nodes: NodeChecks<'_>,
-        (spec, keys): (&JobSpec, &TaskKeys),
+        (spec, keys, hidden): (&JobSpec, &TaskKeys, HiddenPosition),
         job: &EarlierJob,
     ) -> Vec<(u32, u32)> {
         let Some(earlier) = task_keys(&job.spec).await else {
             return Vec::new();
         };
-        let anywhere = keys.matches(&earlier, VisiblePosition::default());
-        if anywhere == keys.matches(&earlier, VisiblePosition::ALL) {
-            return anywhere;
-        }
-        let visible = program_files::visible_position(nodes.app, spec, &job.spec).await;
-        let pairs = keys.matches(&earlier, visible);
-        if pairs.len() < anywhere.len() {
-            let was_resized = spec.task_count() != job.spec.task_count();
+        let was_hidden = job.spec.project.hidden_position;
+        let pairs = match hidden == was_hidden {
+            true => keys.matches(&earlier, hidden),
+            false => Vec::new(),
+        };
+        if pairs.len() < keys.matches(&earlier, HiddenPosition::ALL).len() {
+            let was_resized = !hidden.count && spec.task_count() != job.spec.task_count();
             self.position
-                .get_or_insert(match visible.count && was_resized {
-                    true => VisiblePosition::COUNT,
-                    false => VisiblePosition::INDEX,
+                .get_or_insert(match was_resized || hidden.count != was_hidden.count {
+                    true => HiddenPosition::COUNT,
+                    false => HiddenPosition::INDEX,
                 });
         }
         pairs

@@ -1,6 +1,7 @@
 //! Adjusts OOM scores so that the kernel kills tasks before the server.
 
 use std::cell::Cell;
+use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
 use crate::cgroup::SharedLimit;
@@ -11,7 +12,9 @@ const EXTRA_BYTES: u64 = 128 << 20;
 /// How long the memory limit is cached. It can change at any time, but tasks start by the thousand.
 const CACHE_TTL: Duration = Duration::from_secs(1);
 const SCORE_PATH: &str = "/proc/self/oom_score_adj";
-const SCORE_MAX: u64 = 1_000;
+/// The kernel kills a process with this score first.
+pub const SCORE_MAX: u64 = 1_000;
+const OVERCOMMITTED_SCORE: u64 = 900;
 
 thread_local! {
     static CACHE: Cell<Option<(Instant, Option<u64>)>> = const { Cell::new(None) };
@@ -48,7 +51,8 @@ pub fn oom_score_warning() -> Option<&'static str> {
     )
 }
 
-fn current_score() -> u64 {
+/// The score of this process, or 0 if it is negative.
+pub fn current_score() -> u64 {
     let current_score = std::fs::read_to_string(SCORE_PATH).unwrap_or_default();
     current_score.trim().parse().unwrap_or(0)
 }
@@ -63,8 +67,26 @@ pub fn raise() {
     let _ = std::fs::write(SCORE_PATH, score.min(SCORE_MAX).to_string());
 }
 
-/// Makes the kernel kill this process and its future children first when the node runs out of memory.
-pub fn become_first_victim() {
+/// The score of a process that may use more than the `reserved` bytes. The kernel ranks a process by
+/// its size plus this share of the memory, so the rank then depends only on its use above the
+/// reservation. The room below [`SCORE_MAX`] is for runs that were seen above theirs.
+pub fn of_reservation(reserved: u64) -> u64 {
+    static TOTAL: LazyLock<u64> = LazyLock::new(|| {
+        let limits = [SharedLimit::memory().limit, crate::cgroup::machine_memory()];
+        limits.into_iter().flatten().min().unwrap_or(u64::MAX)
+    });
+    let share = reserved.saturating_mul(SCORE_MAX) / (*TOTAL).max(1);
+    OVERCOMMITTED_SCORE.saturating_sub(share)
+}
+
+/// Sets the score of this process and its future children, unless it is higher already.
+pub fn raise_to(score: u64) {
     // On failure, the kernel kills the largest process.
-    let _ = std::fs::write(SCORE_PATH, SCORE_MAX.to_string());
+    let _ = std::fs::write(SCORE_PATH, score.max(current_score()).to_string());
+}
+
+/// Sets the score of another process.
+pub fn set_for(pid: u32, score: u64) {
+    // The process may have exited.
+    let _ = std::fs::write(format!("/proc/{pid}/oom_score_adj"), score.to_string());
 }

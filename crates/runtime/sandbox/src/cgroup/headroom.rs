@@ -8,21 +8,28 @@ use super::{field, read, read_number};
 const MARGIN_DIVISOR: u64 = 25;
 const MARGIN_MIN: u64 = 32 << 20;
 const MARGIN_MAX: u64 = 1 << 30;
+const MEMINFO: &str = "/proc/meminfo";
 
 /// Returns the bytes that the runs below `parent` can allocate before only the margin is left. The
 /// result is negative in a shortage.
 pub fn memory_headroom(parent: &Path) -> Option<i64> {
-    let text = read(Path::new("/proc/meminfo"))?;
-    let bytes = |name: &str| {
-        let line = text.lines().find_map(|line| line.strip_prefix(name))?;
-        Some(line.split_whitespace().next()?.parse::<u64>().ok()? << 10)
-    };
-    let total = bytes("MemTotal:")?;
-    let machine = above_margin(bytes("MemAvailable:")?, total);
+    let text = read(Path::new(MEMINFO))?;
+    let total = meminfo_bytes(&text, "MemTotal:")?;
+    let machine = above_margin(meminfo_bytes(&text, "MemAvailable:")?, total);
     let groups = parent
         .ancestors()
         .filter_map(|dir| group_headroom(dir, total));
     groups.chain([machine]).min()
+}
+
+/// The machine's memory in bytes.
+pub fn machine_memory() -> Option<u64> {
+    meminfo_bytes(&read(Path::new(MEMINFO))?, "MemTotal:")
+}
+
+fn meminfo_bytes(text: &str, name: &str) -> Option<u64> {
+    let line = text.lines().find_map(|line| line.strip_prefix(name))?;
+    Some(line.split_whitespace().next()?.parse::<u64>().ok()? << 10)
 }
 
 fn above_margin(free: u64, total: u64) -> i64 {

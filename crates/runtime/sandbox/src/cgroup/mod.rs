@@ -21,7 +21,7 @@ use prism_runtime::{Capability, Limits, Usage};
 pub use enclosing_limits::{SharedLimit, free_processes};
 pub use error::CgroupError;
 pub use freezer::Freezer;
-pub use headroom::memory_headroom;
+pub use headroom::{machine_memory, memory_headroom};
 pub use v1::V1;
 pub use v2::V2;
 

@@ -25,8 +25,8 @@ pub struct ExecTarget {
     pub uses_host_files: bool,
     /// See [`prism_runtime::Launch::forbids_setuid`].
     pub forbids_setuid: bool,
-    /// Whether the kernel kills the sandbox's commands before other work when the node runs out of memory.
-    pub is_first_victim: bool,
+    /// The OOM score of its commands, if it may use memory that it has not reserved.
+    pub oom_score: Option<u64>,
 }
 
 /// Starts a program in an existing sandbox as a child of the supervisor, then exits.
@@ -52,9 +52,9 @@ pub fn enter_sandbox(
 ) -> SetupResult<()> {
     creds::umask(0);
     join_cgroup(ctx.has_cgroups, join_files)?;
-    if target.is_first_victim {
+    if let Some(score) = target.oom_score {
         // This protects reserved work if memory runs out faster than the supervisor can react.
-        crate::oom_score::become_first_victim();
+        crate::oom_score::raise_to(score);
     }
     let rlimits = match &target.workload {
         Some(settings) => ulimits::prepare(settings, target.limits, ctx.has_cgroups)?,

@@ -75,7 +75,7 @@ fn build_and_start(
 ) -> SetupResult<Option<u32>> {
     prepare_init(ctx, slot)?;
     if launch.build_step().is_some_and(|it| it.is_overcommitted) {
-        crate::oom_score::become_first_victim();
+        crate::oom_score::raise_to(crate::oom_score::SCORE_MAX);
     }
     if let Some(task) = launch.id.as_task() {
         pids::set_first_pid(task);

@@ -95,7 +95,7 @@ impl Supervisor {
             workload: sandbox.process_settings.clone(),
             uses_host_files: sandbox.uses_host_files,
             forbids_setuid: sandbox.forbids_setuid,
-            is_first_victim: sandbox.is_first_victim(),
+            oom_score: sandbox.oom_score(),
         };
         let driver = self.cgroup_driver.as_deref();
         let open = sandbox.slot.as_ref().and_then(|slot| slot.group.as_ref());

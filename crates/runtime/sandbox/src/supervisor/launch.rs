@@ -513,6 +513,7 @@ pub(super) fn new_run(
         uses_host_files: false,
         forbids_setuid: false,
         is_build_step: false,
+        is_oom_marked: false,
         exec_cpu_us: 0,
         exec_peak: 0,
         disk: None,

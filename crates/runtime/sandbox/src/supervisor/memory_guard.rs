@@ -24,6 +24,8 @@ const EXIT_WAIT: Duration = Duration::from_secs(1);
 #[derive(Debug, Default)]
 pub struct MemoryGuard {
     pub due: Option<Instant>,
+    /// The earliest time for the next [`Supervisor::mark_excess`] in a shortage.
+    pub next_marks: Option<Instant>,
     /// The processes of the latest kill, and its time.
     dying: Option<(Vec<u32>, Instant)>,
 }
@@ -51,16 +53,22 @@ enum VictimRank {
 
 /// A run that may use more memory than it has reserved.
 #[derive(Clone, Copy, Debug)]
-struct MemoryUser {
+pub(super) struct MemoryUser {
     index: usize,
     rank: VictimRank,
     used: u64,
     reserved: u64,
 }
 
+impl MemoryUser {
+    pub(super) fn is_above(&self) -> bool {
+        self.used > self.reserved
+    }
+}
+
 /// Chooses the runs whose use above their reservations covers `shortage`, largest excess first.
 fn choose_victims(mut users: Vec<MemoryUser>, mut shortage: u64) -> Vec<MemoryUser> {
-    users.retain(|it| it.used > it.reserved);
+    users.retain(MemoryUser::is_above);
     users.sort_by_key(|it| (it.rank, Reverse(it.used - it.reserved)));
     users.retain(|it| {
         let is_needed = shortage > 0;
@@ -81,6 +89,7 @@ impl Supervisor {
             .flatten()
             .any(Run::is_overcommitted_sandbox);
         let Some(driver) = self.cgroup_driver.as_deref().filter(|_| is_needed) else {
+            self.mark_excess(false);
             self.memory_guard = MemoryGuard::default();
             return;
         };
@@ -94,9 +103,10 @@ impl Supervisor {
         let safe = Duration::from_millis(headroom.max(0).unsigned_abs() / GROWTH_BYTES_PER_MS);
         let pause = safe.max(now.elapsed() * PAUSE_FACTOR);
         self.memory_guard.due = Some(now + pause.clamp(INTERVAL_MIN, INTERVAL_MAX));
+        self.mark_excess(safe < INTERVAL_MAX);
     }
 
-    fn memory_user(&self, index: usize) -> Option<MemoryUser> {
+    pub(super) fn memory_user(&self, index: usize) -> Option<MemoryUser> {
         let run = self.runs[index].as_ref()?;
         let reserved = run.limits.memory_reserved?.0;
         let group = &run.slot.as_ref()?.group.as_ref()?.name;

@@ -29,6 +29,7 @@ mod mapped_files;
 mod memory_guard;
 mod missing_program;
 mod oom_kills;
+mod oom_marks;
 mod orphan_reaper;
 mod output;
 mod output_backlog;

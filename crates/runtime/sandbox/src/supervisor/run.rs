@@ -152,6 +152,8 @@ pub struct Run {
     pub limit_hits: super::shared_limits::LimitHits,
     /// For a sandbox: why a background process was killed. The next command reports it.
     pub unreported_kill: Option<String>,
+    /// Whether its processes have the highest OOM score, because it is above its reservation.
+    pub is_oom_marked: bool,
     /// Tracks thrashing near the memory limit.
     pub thrashing: super::thrashing::ThrashingState,
 }
@@ -169,12 +171,13 @@ impl Run {
         self.kind == RunKind::Sandbox && self.limits.memory_reserved.is_some()
     }
 
-    /// Whether the run is a sandbox that has reserved no more than the default. The kernel ignores
-    /// reservations, so a higher OOM score would make a larger one worthless.
-    pub fn is_first_victim(&self) -> bool {
-        const SMALL_RESERVATION: prism_types::Bytes = prism_types::Bytes::mib(64);
-        let reserved = self.limits.memory_reserved;
-        self.kind == RunKind::Sandbox && reserved.is_some_and(|it| it <= SMALL_RESERVATION)
+    /// The OOM score that the run's processes start with, unless that is the supervisor's.
+    pub fn oom_score(&self) -> Option<u64> {
+        let reserved = self.limits.memory_reserved?;
+        match self.kind {
+            RunKind::Sandbox => Some(crate::oom_score::of_reservation(reserved.0)),
+            _ => self.is_build_step.then_some(crate::oom_score::SCORE_MAX),
+        }
     }
 
     /// See [`prism_runtime::Launch::is_instance`]. A workload's kind is `Task` or `Unsandboxed`.

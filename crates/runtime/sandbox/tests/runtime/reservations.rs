@@ -15,7 +15,9 @@ pub const CASES: &[Case] = cases![
     #[needs(root)]
     reserved_work_survives_a_neighbours_sudden_growth,
     #[needs(root)]
-    only_a_small_reservation_raises_the_oom_score,
+    the_oom_score_falls_as_the_reservation_grows,
+    #[needs(root)]
+    only_work_above_its_reservation_gets_the_highest_oom_score,
 ];
 
 /// Starts the sandbox `name` and its command `NAME-dd`, which allocates `used` MiB and then blocks.
@@ -81,14 +83,37 @@ fn a_shortage_kills_only_work_above_its_reservation() {
     );
 }
 
-fn only_a_small_reservation_raises_the_oom_score() {
+fn oom_score(pid: u32) -> u32 {
+    let text = std::fs::read_to_string(format!("/proc/{pid}/oom_score_adj")).unwrap();
+    text.trim().parse().unwrap()
+}
+
+fn the_oom_score_falls_as_the_reservation_grows() {
     let node = Node::new();
-    let score = |name, reserved| {
-        let pid = allocate(&node, name, 1, reserved);
-        std::fs::read_to_string(format!("/proc/{pid}/oom_score_adj")).unwrap()
-    };
-    assert_eq!(score("small", Some(64)).trim(), "1000");
-    assert_eq!(score("large", Some(128)), score("stated", None));
+    let score = |name, reserved| oom_score(hold(&node, name, 1, reserved));
+    let scores = [
+        score("stated", None),
+        score("large", Some(4_096)),
+        score("small", Some(64)),
+    ];
+    assert!(
+        scores[0] <= scores[1] && scores[1] < scores[2],
+        "{scores:?}"
+    );
+}
+
+/// The process within its reservation is the larger one.
+fn only_work_above_its_reservation_gets_the_highest_oom_score() {
+    let node = Node::new();
+    let within = hold(&node, "within", 40, Some(64));
+    let above = hold(&node, "above", 20, Some(8));
+    std::fs::write(node_limit_file(&node, within), "400M").unwrap();
+    let deadline = Instant::now() + Duration::from_secs(60);
+    while oom_score(above) < 1_000 {
+        assert!(Instant::now() < deadline, "the excess was not marked");
+        std::thread::sleep(Duration::from_millis(10));
+    }
+    assert!(oom_score(within) < 1_000);
 }
 
 /// Either the supervisor or the kernel reacts first.

@@ -103,11 +103,12 @@ impl AgentService {
         Ok(Some(match reply {
             CommandReply::Held => return Ok(None),
             CommandReply::Started(fence) => {
-                Box::pin(self.check_queued_calls(Caller {
+                let run = Caller {
                     fence,
                     ..context.caller
-                }))
-                .await?;
+                };
+                Box::pin(self.check_queued_calls(run)).await?;
+                Box::pin(self.share_methods(run)).await?;
                 let start = Box::pin(self.start_reply(context, fence)).await;
                 AgentReply::Start(self.park_if_lost(id, "the input or a stash", start).await?)
             }
@@ -299,7 +300,8 @@ pub(crate) fn begin_step(
 /// Digests the masked action, as earlier versions did.
 fn input_digest(context: &CallContext, step: &StepCall) -> Digest {
     let mut step = std::borrow::Cow::Borrowed(step);
-    if let Some(secrets) = context.secrets.as_ref().filter(|it| !it.mask.is_empty())
+    if let Some((_, secrets)) = &context.secrets
+        && !secrets.mask.is_empty()
         && let Some(action) = &mut step.to_mut().action
     {
         secrets.mask.action_value(action);

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use prism_agents::{AgentCommand, AgentRecord, Caller, Payload, ProgramCall};
+use prism_agents::{AgentCommand, AgentRecord, AgentType, Caller, Payload, ProgramCall};
 use prism_api::agent::{Json, MethodSchemas};
 use prism_state::State;
 use prism_types::{AgentId, Id};
 
 use crate::payloads::check_size;
+use crate::replays::has_turn_format;
 use crate::service::{internal, invalid};
 use crate::{AgentService, PayloadStore, Result, schema};
 
@@ -37,6 +38,13 @@ impl PayloadStore<'_> {
         // The leader reads the schemas without a run, so they must not be masked.
         Self { run: None, ..self }.store(&json).await.map(Some)
     }
+
+    async fn load_methods(self, methods: Option<&Payload>) -> Result<Methods> {
+        match self.load_optional(methods).await? {
+            Some(json) => serde_json::from_str(json.as_str()).map_err(internal),
+            None => Ok(Methods::new()),
+        }
+    }
 }
 
 impl AgentService {
@@ -61,6 +69,28 @@ impl AgentService {
                 )))
             }
         }
+    }
+
+    /// The methods that a type offers to callers. The map is empty if they are not known.
+    pub async fn type_methods(&self, of: &AgentType) -> Result<Methods> {
+        self.payloads(&of.namespace)
+            .load_methods(of.methods())
+            .await
+    }
+
+    /// Lets the type of a run that has just started learn the program's methods. This costs one
+    /// commit for each version.
+    pub(crate) async fn share_methods(&self, run: Caller) -> Result<()> {
+        let undeclared = |s: &State| {
+            let agent = s.agents().agent(run.agent)?;
+            let version = s.agents().type_of(agent)?.undeclared_version(agent);
+            version.filter(|_| agent.methods.is_some() && has_turn_format(s))
+        };
+        if self.control.read(undeclared).await.is_some() {
+            self.propose(AgentCommand::Program(run, ProgramCall::ShareMethods))
+                .await?;
+        }
+        Ok(())
     }
 
     /// Fails the invalid calls that arrived before the agent had its present methods.
@@ -121,14 +151,8 @@ impl AgentService {
     }
 
     async fn methods(&self, agent: &AgentRecord) -> Result<Methods> {
-        match self
-            .payloads(&agent.namespace)
-            .load_optional(agent.methods.as_deref())
-            .await?
-        {
-            Some(json) => serde_json::from_str(json.as_str()).map_err(internal),
-            None => Ok(Methods::new()),
-        }
+        let store = self.payloads(&agent.namespace);
+        store.load_methods(agent.methods.as_deref()).await
     }
 }
 

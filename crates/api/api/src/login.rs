@@ -32,6 +32,8 @@ wire! {
         pub from_login: Option<bool>,
         /// For a user in several groups, the access that each gives. It adds to the fields above.
         pub groups: Option<Vec<crate::GroupMapping>>,
+        /// For a caller token, which can only use the tasks of one agent type, the caller's name.
+        pub caller: Option<String>,
     }
 
     /// A link that logs one browser in to the dashboard.

@@ -60,7 +60,8 @@ impl ToolCall {
         self.arguments[name].as_u64()
     }
 
-    fn namespace(&self) -> Option<&str> {
+    /// Returns the namespace that the call or the user has selected.
+    pub(crate) fn namespace(&self) -> Option<&str> {
         let in_spec = self.arguments["spec"]["namespace"].as_str();
         self.optional("namespace")
             .or(in_spec)
@@ -105,8 +106,9 @@ impl ToolCall {
         let mut request = request
             .maybe("namespace", namespace)
             .maybe("offset", offset);
-        // A cell's key belongs to the request that starts its command.
-        if request.route().is_mutating() && request.route().op != Op::ExecInput {
+        // A cell's key belongs to the request that starts its command, and a task's is in its body.
+        let takes_key = ![Op::ExecInput, Op::AgentTaskCreate].contains(&request.route().op);
+        if request.route().is_mutating() && takes_key {
             request.key = self.optional("idempotency_key").map(str::to_owned);
         }
         let exchange = async {

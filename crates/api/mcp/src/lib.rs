@@ -4,11 +4,13 @@
 
 #![forbid(unsafe_code)]
 
+mod agent_client;
 mod api;
 mod call;
 mod error;
 mod excerpt;
 mod http;
+mod methods;
 mod parameter;
 mod server;
 mod tools;

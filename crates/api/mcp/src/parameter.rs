@@ -13,6 +13,8 @@ pub(crate) enum ValueType {
     Count,
     Choice(&'static [&'static str]),
     Object,
+    /// Any JSON value.
+    Any,
 }
 
 impl ValueType {
@@ -23,6 +25,7 @@ impl ValueType {
             Self::Count => json!({"type": "integer", "minimum": 0}),
             Self::Choice(words) => json!({"type": "string", "enum": words}),
             Self::Object => json!({"type": "object", "additionalProperties": true}),
+            Self::Any => json!({}),
         }
     }
 
@@ -33,6 +36,7 @@ impl ValueType {
             Self::Count => value.is_u64(),
             Self::Choice(words) => value.as_str().is_some_and(|text| words.contains(&text)),
             Self::Object => value.is_object(),
+            Self::Any => true,
         }
     }
 }

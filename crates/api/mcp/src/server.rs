@@ -13,12 +13,13 @@ use serde_json::Value;
 
 use crate::call::ToolCall;
 use crate::tools::{self, ToolSpec};
-use crate::{NativeApi, ToolError};
+use crate::{NativeApi, ToolError, methods};
 
 const INSTRUCTIONS: &str = "Prism runs programs on the user's cluster. For interactive work, create \
 a sandbox, run commands or code in it, and delete it afterwards. Use a job for batch tasks, a sweep \
-to search parameters, and a workload for a service. Every call returns within a minute. Unfinished \
-work continues: pass its ID to get_command or get_status. Timestamps are Unix milliseconds.";
+to search parameters, and a workload for a service. Tools that start with agent_ call the user's \
+deployed agents; list_agent_types shows them all. Every call returns within a minute. Unfinished \
+work continues: pass its ID to get_command, get_agent_call or get_status. Timestamps are Unix milliseconds.";
 
 #[derive(Clone)]
 pub(crate) struct ToolServer(pub Arc<dyn NativeApi>);
@@ -50,9 +51,9 @@ impl ServerHandler for ToolServer {
                 None,
             ));
         }
-        Ok(ListToolsResult::with_all_items(
-            tools::all().map(ToolSpec::describe).collect(),
-        ))
+        let mut all = Vec::from_iter(tools::all().map(ToolSpec::describe));
+        all.extend(methods::list(&ToolCall::new(self.0.clone(), Value::Null)).await);
+        Ok(ListToolsResult::with_all_items(all))
     }
 
     async fn call_tool(
@@ -60,16 +61,24 @@ impl ServerHandler for ToolServer {
         request: CallToolRequestParams,
         context: RequestContext<RoleServer>,
     ) -> Result<CallToolResponse, ErrorData> {
-        let Some(tool) = tools::find(&request.name) else {
+        let name: &str = &request.name;
+        let tool = tools::find(name);
+        if tool.is_none() && !methods::is_tool_name(name) {
             return Err(ErrorData::invalid_params(
-                format!("unknown tool `{:.64}`", request.name),
+                format!("unknown tool `{name:.64}`"),
                 None,
             ));
-        };
+        }
         let arguments = Value::Object(request.arguments.unwrap_or_default());
         let call = ToolCall::new(self.0.clone(), arguments);
+        let run = async {
+            match tool {
+                Some(tool) => tool.call(&call).await,
+                None => methods::call(&call, name).await,
+            }
+        };
         let result = tokio::select! {
-            result = tool.call(&call) => result,
+            result = run => result,
             () = context.ct.cancelled() => Err(ToolError::new("the call was cancelled; work that it started continues")),
         };
         Ok(result

@@ -84,6 +84,9 @@ pub enum ProgramCall {
     Interrupt(Text, Text),
     /// Fails a queued call that does not match the agent's methods.
     RefuseCall(Id, StepError),
+    /// Copies the agent's methods to its version of its type, which may have none yet. Needs data
+    /// format 5.
+    ShareMethods,
     /// Replaces the names of the read-only methods.
     DeclareQueries(Vec<Text>),
     /// Answers a call of a read-only method, without a step.

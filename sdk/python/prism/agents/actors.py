@@ -51,7 +51,13 @@ class Method(Generic[P, T]):
 
     def schemas(self) -> Json:
         """Describe the body and the result."""
-        return method_schemas(self.function)
+        return self._described(method_schemas(self.function))
+
+    def _described(self, schemas: Json) -> Json:
+        """Add the docstring's first paragraph, which callers see as the method's description."""
+        if summary := inspect.cleandoc(self.function.__doc__ or "").partition("\n\n")[0]:
+            schemas["input"] = {**schemas["input"], "description": " ".join(summary.split())}
+        return schemas
 
     def _encode(self, body: Json) -> Any:
         try:
@@ -87,7 +93,7 @@ class MessageHandler(Method[P, T]):
 
     def schemas(self) -> Json:
         hints = {"input": self._parameter, "output": "return"}
-        return {side: schema(self.signature.hint(name)) for side, name in hints.items()}
+        return self._described({side: schema(self.signature.hint(name)) for side, name in hints.items()})
 
 
 @overload

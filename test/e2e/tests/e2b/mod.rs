@@ -66,6 +66,12 @@ fn mcp_clients_complete_tasks() {
     bash(&pytest("sdk", "sdk/test_mcp.py"));
 }
 
+#[test]
+#[needs(e2b, sandbox_python)]
+fn mcp_clients_call_the_methods_of_agents() {
+    bash(&pytest("sdk", "sdk/test_mcp_agents.py"));
+}
+
 /// Runs a test file of the `prism` package.
 fn test_package(file: &str) {
     // The executor needs the same Python version as the sandboxes, which use the host's.

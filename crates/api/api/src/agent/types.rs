@@ -1,6 +1,10 @@
 //! Views of agent types, and the requests that change them.
 
+use std::collections::BTreeMap;
+
 use prism_types::{Labels, TimeMs};
+
+use super::MethodSchemas;
 
 words! {
     /// State of an agent type.
@@ -51,6 +55,12 @@ wire! {
         pub created: TimeMs,
         /// Version that a rollback uses by default; `null` if none is safe.
         pub rollback_version: Option<u32>,
+        /// Whether your token may call the type's agents; `null` in the result of a deploy.
+        pub may_call: Option<bool>,
+        /// Names of the methods; `null` until the spec or a started agent has declared some.
+        pub methods: Option<Vec<String>>,
+        /// Schemas of those methods; `null` except when you get a single type.
+        pub schemas: Option<BTreeMap<String, MethodSchemas>>,
     }
 
     /// One version of an agent type.
@@ -108,5 +118,13 @@ wire! {
     pub struct AgentTypeRollbackBody {
         /// A retained version; the current one retries a halted rollout. Default: the newest earlier one that was not rejected and has worked, or else one that no agent has tried.
         pub version: Option<u32>,
+    }
+}
+
+impl MethodSchemas {
+    /// Returns the keyword `description` of the input's schema, which describes the method.
+    pub fn description(&self) -> Option<String> {
+        let schema: serde_json::Value = serde_json::from_str(self.input.as_ref()?.as_str()).ok()?;
+        schema["description"].as_str().map(str::to_owned)
     }
 }

@@ -84,6 +84,24 @@ async fn a_token_can_precede_the_first_message_and_creates_no_other_agent() {
 }
 
 #[tokio::test]
+async fn a_type_shows_its_methods_and_who_may_call_them() {
+    let server = server().await;
+    let owner = deployed(&server).await;
+    let viewer = Client {
+        server: &server,
+        token: server.token(Role::Viewer).await,
+    };
+    for (client, may_call) in [(&owner, true), (&viewer, false)] {
+        let items = client.field("agent-types", "items").await;
+        assert_eq!(items[0]["may_call"], may_call);
+        assert_eq!(items[0]["methods"], json!(["add"]));
+        assert_eq!(items[0]["schemas"], Value::Null);
+    }
+    let schemas = owner.field("agent-types/chat", "schemas").await;
+    assert_eq!(schemas["add"]["input"], json!({"type": "integer"}));
+}
+
+#[tokio::test]
 async fn a_dry_run_changes_nothing() {
     let server = server().await;
     let owner = deployed(&server).await;

@@ -1,5 +1,6 @@
 //! The tool table.
 
+pub(crate) mod agents;
 mod cell;
 mod commands;
 mod files;
@@ -22,7 +23,7 @@ const ID: Parameter = required("id", Name, "ID or name");
 const LIMIT: Parameter = optional("limit", Count, "Page size. Default 50");
 const CURSOR: Parameter = optional("cursor", Name, "`next` from the previous page");
 
-type Reply = ToolResult<CallToolResult>;
+pub(crate) type Reply = ToolResult<CallToolResult>;
 
 /// Clients use a tool's effect to decide whether to ask the user first.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -66,6 +67,7 @@ pub(crate) fn all() -> impl Iterator<Item = &'static ToolSpec> {
         commands::TOOLS,
         files::TOOLS,
         inspect::TOOLS,
+        agents::TOOLS,
     ]
     .into_iter()
     .flatten()

@@ -33,7 +33,8 @@ impl Draft<'_> {
             .run
             .as_ref()
             .filter(|run| caller.instance.is_none() || caller.instance == run.instance);
-        let stopping = run.is_none_or(|run| run.stopping);
+        // A cancelled turn must not end with a result while other fibers use their grace period.
+        let stopping = run.is_none_or(|run| run.stopping) || agent.has_cancelled_turn();
         match (call, agent.phase) {
             (P::Complete { .. } | P::Fail { .. }, _) if agent.is_finished() => {
                 return Ok(CommandReply::Done);
@@ -76,6 +77,7 @@ impl Draft<'_> {
             P::ReportCpu(total) => self.charge_cpu(id, *total),
             P::Interrupt(step, cause) => self.interrupt_command(id, step, cause)?,
             P::RefuseCall(call, error) => _ = self.reply(id, *call, &Err(error.clone())),
+            P::ShareMethods => self.share_methods(id),
             P::DeclareQueries(methods) => self.declare_queries(id, methods)?,
             P::AnswerQuery(call, outcome) => self.answer_query(id, *call, outcome),
         }

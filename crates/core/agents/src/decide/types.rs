@@ -57,6 +57,22 @@ impl Draft<'_> {
         self.put(Record::Type(Arc::new(record)));
     }
 
+    /// Keeps only a version's first declaration, so that its agents cannot keep rewriting the type.
+    pub fn share_methods(&mut self, id: AgentId) {
+        let agent = self.agent(id);
+        let Some(of) = self.table.type_of(agent) else {
+            return;
+        };
+        let (Some(number), Some(methods)) = (of.undeclared_version(agent), &agent.methods) else {
+            return;
+        };
+        let mut record = AgentType::clone(of);
+        if let Some(version) = record.versions.iter_mut().find(|it| it.number == number) {
+            version.declared = Some((**methods).clone());
+        }
+        self.put_type(record);
+    }
+
     fn require_type(&self, namespace: &Name, name: &Name) -> Result<AgentType> {
         match self.agent_type(namespace, name) {
             Some(record) => Ok(Arc::unwrap_or_clone(record)),
@@ -80,6 +96,10 @@ impl Draft<'_> {
             let number = record.versions.last().map_or(1, |last| last.number + 1);
             let has_worked = (record.versions.iter())
                 .any(|it| !it.untested && it.template.program == new.template.program);
+            let declared = (record.versions.iter().rev())
+                .filter(|it| it.template.program == new.template.program)
+                .find_map(|it| it.declared.clone())
+                .filter(|_| new.template.methods.is_none());
             record.versions.push(TypeVersion {
                 number,
                 template: new.template.clone(),
@@ -87,6 +107,7 @@ impl Draft<'_> {
                 rejected: false,
                 untested: !has_worked,
                 has_failed: false,
+                declared,
                 created: self.now,
             });
             if new.changes_owner {
@@ -99,6 +120,7 @@ impl Draft<'_> {
         }
         record.upgrade = new.upgrade;
         record.max_failure_percent = new.max_failure_percent;
+        record.listing.clone_from(&new.listing);
         set_schedule(&mut record, new.schedule.as_ref());
         record.paused = false;
         let reply = CommandReply::Deployed(record.current, old.as_deref() != Some(&record));
@@ -133,6 +155,7 @@ impl Draft<'_> {
             rollout: TypeRollout::default(),
             sweep: None,
             schedule: None,
+            listing: new.listing.clone(),
             paused: false,
             deleting: false,
             created: self.now,

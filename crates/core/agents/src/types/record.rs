@@ -4,7 +4,7 @@ use prism_types::agent::UpgradePolicy;
 use prism_types::{AgentId, Id, Millis, Name, TimeMs};
 use serde::{Deserialize, Serialize};
 
-use crate::{Budget, Digest, Payload, Text, TypeRollout};
+use crate::{AgentRecord, Budget, Digest, Payload, Text, TypeRollout};
 
 /// A named program with versions. Its agents are named `TYPE/KEY`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,6 +34,9 @@ pub struct AgentType {
     pub schedule: Option<TypeSchedule>,
     /// Whether the type creates no agents and its schedule sends nothing, until the next deploy.
     pub paused: bool,
+    /// The description and A2A settings of the last deploy. They need data format 5.
+    #[serde(default, skip_serializing_if = "prism_types::is_default")]
+    pub listing: prism_types::agent::TypeListing,
     /// Whether the type is deleted once its agents are.
     pub deleting: bool,
     /// The creation time.
@@ -58,6 +61,10 @@ pub struct TypeVersion {
     /// Whether an agent or a turn has failed on it while it was untested.
     #[serde(default, skip_serializing_if = "prism_types::is_default")]
     pub has_failed: bool,
+    /// The method schemas that its program first declared, unless the template has some. Needs
+    /// data format 5.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub declared: Option<Payload>,
     /// The time of the deploy.
     pub created: TimeMs,
 }
@@ -96,6 +103,13 @@ pub struct TypeSchedule {
     pub error: Option<Text>,
 }
 
+impl TypeVersion {
+    /// The method schemas of its spec, or else those that its program has declared.
+    pub fn methods(&self) -> Option<&Payload> {
+        self.template.methods.as_ref().or(self.declared.as_ref())
+    }
+}
+
 impl TypeSchedule {
     /// A copy without due times or progress.
     pub(crate) fn settings(&self) -> Self {
@@ -120,6 +134,24 @@ impl AgentType {
         let fallback = self.rollout.halt.as_ref().and_then(|halt| halt.fallback);
         self.version(fallback.unwrap_or(self.current))
             .expect("the current and fallback versions are retained")
+    }
+
+    /// The method schemas to show to callers. A program declares its methods only when it starts,
+    /// so a version that has yet to work shows those of an earlier one.
+    pub fn methods(&self) -> Option<&Payload> {
+        let serving = self.serving();
+        let earlier = (self.versions.iter().rev())
+            .filter(|it| serving.untested && it.number < serving.number)
+            .find_map(|it| it.declared.as_ref());
+        serving.methods().or(earlier)
+    }
+
+    /// The version that `agent` runs, if its methods are not known yet.
+    pub fn undeclared_version(&self, agent: &AgentRecord) -> Option<u32> {
+        let version = self.version(agent.membership.as_ref()?.version)?;
+        // An agent whose upgrade waits for the end of a turn still runs the earlier program.
+        (version.methods().is_none() && version.template.program == agent.program)
+            .then_some(version.number)
     }
 
     /// Returns to the serving version's schedule, because its program may not expect the messages
@@ -161,7 +193,7 @@ impl AgentType {
     pub(crate) fn payloads(&self) -> impl Iterator<Item = &Payload> {
         self.versions
             .iter()
-            .flat_map(|it| it.template.input.iter().chain(&it.template.methods))
+            .flat_map(|it| it.template.input.iter().chain(it.methods()))
     }
 
     /// Whether the schedule's message has yet to reach some agents.

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
+mod methods;
 mod rollouts;
 mod scale;
 mod schedules;
@@ -16,6 +17,7 @@ fn chat() -> Name {
 
 fn deploy_with(program: &str, edit: impl FnOnce(&mut NewVersion)) -> C {
     let mut new = NewVersion {
+        listing: Default::default(),
         id: AgentId(Id(1 << 64)),
         namespace: namespace(),
         name: chat(),

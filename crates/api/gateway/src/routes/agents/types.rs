@@ -5,8 +5,8 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::http::Response;
 use prism_agents::{AgentCommand, AgentType, AgentTypeCommand};
-use prism_api::Role;
 use prism_api::agent::{AgentTypeSchedule, AgentTypeState, AgentTypeVersion, AgentTypeView};
+use prism_api::{Page, Role};
 use prism_state::{DataAction, State};
 use prism_types::Reason;
 
@@ -64,16 +64,47 @@ pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<
             let program = s.version_program(of, of.current);
             program.is_some_and(|it| filter.matches(&it.instance.labels, &of.namespace))
         });
-        Vec::from_iter(listed.map(|of| view(s, of)))
+        Vec::from_iter(listed.map(|of| (Arc::clone(of), view(s, of))))
     };
     let key = |of: &AgentTypeView| format!("{} {}", of.namespace, of.name);
     let items = app.control.read(select).await;
-    response::json(&list::paginate_by_digest(request, items, "at", key)?)
+    let page = list::paginate_by_digest(request, items, "at", |(_, of)| key(of))?;
+    let mut items = Vec::new();
+    for (of, view) in page.items {
+        let view = for_caller(app, request, &of, view).await;
+        items.push(AgentTypeView {
+            schemas: None,
+            ..view
+        });
+    }
+    let next = page.next;
+    response::json(&Page { items, next })
+}
+
+/// Adds the methods, and whether the caller may call them.
+async fn for_caller(
+    app: &App,
+    request: &ApiRequest,
+    of: &AgentType,
+    view: AgentTypeView,
+) -> AgentTypeView {
+    let may_call = |s: &State| super::tasks::access::may_call(s, request, of);
+    let may_call = app.control.read(may_call).await;
+    // A type whose schemas are lost must stay visible, so that its owner can repair it.
+    let schemas = app.agents().type_methods(of).await.ok();
+    let schemas = schemas.filter(|all| !all.is_empty());
+    AgentTypeView {
+        may_call: Some(may_call && !of.deleting),
+        methods: schemas.as_ref().map(|all| all.keys().cloned().collect()),
+        schemas,
+        ..view
+    }
 }
 
 pub(crate) async fn get(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let of = find(app, request).await?;
-    response::json(&app.control.read(|s| view(s, &of)).await)
+    let view = app.control.read(|s| view(s, &of)).await;
+    response::json(&for_caller(app, request, &of, view).await)
 }
 
 pub(crate) async fn delete(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
@@ -139,5 +170,8 @@ pub(super) fn view(state: &State, of: &AgentType) -> AgentTypeView {
             .map(|it| it.instance.labels.clone())
             .unwrap_or_default(),
         created: of.created,
+        may_call: None,
+        methods: None,
+        schemas: None,
     }
 }

@@ -19,8 +19,15 @@ const REMOVAL_POLL: Duration = Duration::from_millis(200);
 
 /// List agent types, or show one with its versions.
 #[derive(Args, Debug)]
+#[command(after_help = "\
+Examples:
+  prismctl agent types
+  prismctl agent types chat -o json
+
+CALLABLE shows whether your token may call the type's agents. The methods of an
+actor appear once an agent has started. The JSON of one type has their schemas.")]
 pub struct TypesArgs {
-    /// Show this type with its versions and schedule
+    /// Show this type with its methods, versions and schedule
     #[arg(value_name = "TYPE", conflicts_with = "labels")]
     name: Option<String>,
     #[command(flatten)]
@@ -59,9 +66,15 @@ pub(super) async fn show(
     let render = async || {
         let (of, answer) = server.fetch(routes::AgentTypeGet.at(name)).await?;
         Ok(match out.format {
-            Format::Table => [fields(&of), versions(&of.versions)]
-                .map(|table| out.rendered(&table))
-                .join("\n"),
+            Format::Table => {
+                let tables = [
+                    Some(fields(&of)),
+                    methods(&of),
+                    Some(versions(&of.versions)),
+                ];
+                let texts = tables.iter().flatten().map(|table| out.rendered(table));
+                Vec::from_iter(texts).join("\n")
+            }
             _ => out.format_doc(&answer, Table::fields),
         })
     };
@@ -116,6 +129,8 @@ fn table(items: Vec<AgentTypeView>) -> Table {
         ("version", Column::Right),
         ("agents", Column::Right),
         ("age", Column::Right),
+        ("callable", Column::Whole),
+        ("methods", Column::Cut),
         ("message", Column::Cut),
     ]);
     for of in items {
@@ -126,6 +141,8 @@ fn table(items: Vec<AgentTypeView>) -> Table {
             of.version.to_string(),
             of.agents.to_string(),
             human::age(of.created, now()),
+            of.may_call.map(yes_or_no).unwrap_or_default(),
+            of.methods.unwrap_or_default().join(","),
             of.message.unwrap_or_default(),
         ]);
     }
@@ -145,6 +162,7 @@ fn fields(of: &AgentTypeView) -> Table {
         ("new agents", Some(format!("version {}", of.serving))),
         ("upgrade", Some(of.upgrade.clone())),
         ("owner", of.owner.clone()),
+        ("callable", of.may_call.map(yes_or_no)),
         (
             "schedule",
             schedule.map(|it| format!("{} ({})", it.cron, it.time_zone)),
@@ -161,6 +179,20 @@ fn fields(of: &AgentTypeView) -> Table {
         }
     }
     table
+}
+
+fn yes_or_no(is_true: bool) -> String {
+    if is_true { "yes" } else { "no" }.to_owned()
+}
+
+fn methods(of: &AgentTypeView) -> Option<Table> {
+    let mut table = Table::new([("method", Column::Whole), ("description", Column::Cut)]);
+    for (name, schemas) in of.schemas.as_ref()? {
+        let description = schemas.description().unwrap_or_default();
+        let first_line = description.lines().next().unwrap_or_default();
+        table.row([name.as_str(), first_line]);
+    }
+    Some(table)
 }
 
 fn versions(items: &[AgentTypeVersion]) -> Table {

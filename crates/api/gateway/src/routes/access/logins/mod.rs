@@ -28,8 +28,11 @@ pub(crate) async fn get_caller(app: &App, request: &ApiRequest) -> ApiResult<Res
         Some(own.map(super::users::settings::mapping_view).collect())
     };
     let groups = app.control.read(groups).await;
+    let caller_name =
+        |s: &prism_state::State| Some(s.token(caller.token)?.caller.as_ref()?.name.to_string());
     response::json(&CallerView {
         groups,
+        caller: app.control.read(caller_name).await,
         token: caller.token,
         name: caller.name.clone(),
         role: caller.role,

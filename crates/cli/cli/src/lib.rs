@@ -32,6 +32,7 @@ mod offload_args;
 mod output;
 mod platform;
 mod project;
+mod prompt;
 mod script_file;
 mod server;
 mod server_hints;

@@ -6,10 +6,10 @@ use prism_api::{Page, routes};
 
 use super::approvals::Approvals;
 use super::json::shorten;
-use super::{STYLE, agent_url};
+use super::{STYLE, agent_url, lineage};
 use crate::api::PageRequest;
 use crate::ui::{Cell, Column, Filters, Layout, Table};
-use crate::{PageContext, PageResult};
+use crate::{PageContext, PageResult, format};
 
 const MESSAGE_CHARS: usize = 160;
 
@@ -24,7 +24,7 @@ struct ListPage {
 pub(super) async fn list(cx: PageContext) -> PageResult {
     let request = routes::AgentList
         .query("search", cx.query("search").unwrap_or_default().trim())
-        .forward(&cx, &["state", "label", "parent", "type"]);
+        .forward(&cx, &["state", "label", "parent", "type", "forked_from"]);
     let agents: Page<AgentView> = request.paged(&cx).call(&cx).await?;
     let approvals = Approvals::fetch(&cx, None).await?;
     let filters = Filters::new(&cx)
@@ -39,9 +39,10 @@ pub(super) async fn list(cx: PageContext) -> PageResult {
             .empty("No agents found. Start one with prismctl agent run.")
             .next(agents.next),
     };
-    let title = match cx.query("parent") {
-        Some(parent) => format!("Sub-agents of {parent}"),
-        None => cx
+    let title = match (cx.query("parent"), cx.query("forked_from")) {
+        (Some(parent), _) => format!("Sub-agents of {parent}"),
+        (None, Some(original)) => format!("Forks of {original}"),
+        (None, None) => cx
             .query("type")
             .map_or("Agents".to_owned(), |of| format!("Agents of type {of}")),
     };
@@ -65,13 +66,12 @@ pub(super) fn table(cx: &PageContext, label: &str, agents: &[AgentView]) -> Tabl
     ];
     let mut table = Table::new(cx, label, columns);
     for agent in agents {
+        let version = agent.version.map(|number| format!("version {number}"));
+        let source = agent.forked_from.as_ref();
+        let origin = source.map(|it| format!("fork of {}", lineage::describe(it)));
         let row = vec![
-            Cell::link(&agent.name, agent_url(cx, agent, "", &[])).note(
-                agent
-                    .version
-                    .map(|number| format!("version {number}"))
-                    .unwrap_or_default(),
-            ),
+            Cell::link(&agent.name, agent_url(cx, agent, "", &[]))
+                .note(format::join(version.iter().chain(&origin))),
             Cell::state(agent.state),
             Cell::count(agent.steps),
             Cell::count(agent.usage.tokens),

@@ -4,7 +4,9 @@ mod actions;
 mod approvals;
 mod conversation;
 mod divergence;
+mod fork;
 pub(super) mod json;
+mod lineage;
 mod list;
 mod resume;
 mod rollback;
@@ -52,6 +54,7 @@ pub(crate) fn routes() -> Router {
             "/ui/agents/{id}/resume",
             get(resume::show).post(resume::submit),
         )
+        .route("/ui/agents/{id}/fork", get(fork::show).post(fork::submit))
         .route("/ui/agents/{id}/messages", post(send::submit))
         .route("/ui/agents/{id}/rollback", post(rollback::submit))
         .route("/ui/agents/{id}/pause", post(actions::pause))

@@ -7,6 +7,7 @@ use prism_api::{Op, Page, routes};
 use super::approvals::Approvals;
 use super::conversation::Conversation;
 use super::json::JsonBlock;
+use super::lineage::Lineage;
 use super::send::SendForm;
 use super::steps::{self, Timeline};
 use super::{
@@ -39,6 +40,7 @@ struct AgentPage {
     usage: Facts,
     approvals: Approvals,
     result: Option<JsonBlock>,
+    lineage: Option<Lineage>,
     children: Option<Table>,
     all_children_url: Option<String>,
     /// An agent whose journal is lost must still have a page.
@@ -62,6 +64,7 @@ pub(super) async fn show(cx: PageContext) -> PageResult {
     };
     let approvals = Approvals::fetch(&cx, Some(&agent)).await?;
     let children = fetch_children(&cx, &agent).await?;
+    let lineage = Lineage::fetch(&cx, &agent).await?;
     let of = rollback::fetch_type(&cx, &agent).await?;
     let budget = fetch_budget(&cx, &id).await;
     let mut models = ModelSection::totals(&cx, &budget);
@@ -96,6 +99,7 @@ pub(super) async fn show(cx: PageContext) -> PageResult {
         usage: usage::facts(&agent),
         approvals,
         result: block("result", agent.result.as_ref()),
+        lineage,
         children,
         all_children_url: all_children_url(&cx, &agent),
         timeline,
@@ -194,6 +198,10 @@ fn facts(cx: &PageContext, agent: &AgentView) -> Facts {
                 .rights
                 .as_ref()
                 .map_or("Inherited from its owner", |rights| rights.as_str()),
+        )
+        .text(
+            "Budget shared with",
+            agent.budget_of.as_deref().unwrap_or_default(),
         )
         .text("Program", if agent.external { "External" } else { "" })
         .text(

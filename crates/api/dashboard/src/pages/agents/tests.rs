@@ -1,13 +1,16 @@
 //! Tests of the timeline, approvals, JSON values, forms and buttons.
 
 use prism_api::agent::{
-    AgentState, AgentTypeState, AgentTypeView, AgentView, ApprovalView, Json, StepState, StepView,
+    AgentState, AgentTypeState, AgentTypeView, AgentView, ApprovalView, ForkPlan, ForkSource, Json,
+    StepState, StepView,
 };
 use prism_api::{Described, Page, Role};
 use prism_types::TimeMs;
 
 use super::approvals::Approvals;
+use super::fork::{self, ForkPage};
 use super::json::{JsonBlock, indent};
+use super::lineage::Lineage;
 use super::send::{self, SendForm};
 use super::steps::Timeline;
 use super::{resume, rollback};
@@ -195,4 +198,64 @@ fn a_rollback_needs_an_earlier_version_and_the_owner_or_an_operator() {
             "{role} {is_owner}"
         );
     }
+}
+
+#[test]
+fn a_fork_resends_only_with_the_consent_that_the_form_showed() {
+    let request = |form: &str| fork::request(&FormData::decode(form.as_bytes()).unwrap());
+    let plain = request("name=b&at=2&message=+&subject=").unwrap();
+    assert_eq!((plain.at, plain.resend), (Some(2), None));
+    assert!(plain.message.is_none());
+    let body = request("name=b&at=2&consent=abc").unwrap();
+    assert_eq!(body.resend, Some(true));
+    assert_eq!(body.consent.as_deref(), Some("abc"));
+    assert!(request("name=b&at=2&subject=pay").is_err());
+}
+
+#[test]
+fn consent_to_an_earlier_plan_is_not_ticked() {
+    let cx = PageContext::for_test("/ui/agents/a/fork");
+    let plan = ForkPlan {
+        missing_turns: 1,
+        consent: Some("new".to_owned()),
+        obstacle: None,
+        ..ForkPlan::sample()
+    };
+    for (given, is_ticked) in [("new", true), ("old", false)] {
+        let form = FormData::default().with("consent", Some(given));
+        let html = ForkPage::new(&cx, &AgentView::sample(), plan.clone(), form).to_string();
+        assert!(html.contains(r#"value="new""#), "{html}");
+        assert_eq!(html.contains(" checked"), is_ticked);
+    }
+}
+
+#[test]
+fn a_viewer_and_a_sub_agent_get_no_fork_link() {
+    let has_link = |role: Role, parent: Option<&str>| {
+        let cx = PageContext::for_test("/ui/agents/a").with_role(role);
+        let agent = AgentView {
+            parent: parent.map(str::to_owned),
+            ..AgentView::sample()
+        };
+        fork::url(&cx, &agent, 1).is_some()
+    };
+    assert!(has_link(Role::Operator, None));
+    assert!(!has_link(Role::Viewer, None));
+    assert!(!has_link(Role::Operator, Some("parent")));
+}
+
+#[test]
+fn a_deleted_original_stays_in_the_lineage() {
+    let source = ForkSource {
+        agent: "first".to_owned(),
+        turn: 3,
+        ..ForkSource::sample()
+    };
+    let agent = AgentView {
+        forked_from: Some(source.clone()),
+        ..AgentView::sample()
+    };
+    let cx = PageContext::for_test("/ui/agents/a");
+    let html = Lineage::new(&cx, &agent, &[(source, None)], &[]).to_string();
+    assert!(html.contains("No longer available") && html.contains("first after turn 3"));
 }

@@ -13,7 +13,7 @@ use crate::output::{CliOutput, Format, Table, doc, text};
 use crate::server::{Server, typed};
 use crate::verb::model::metered_summary;
 
-/// Number of steps and of sub-agents in the summary.
+/// Number of steps, of sub-agents and of forks in the summary.
 const SUMMARY_ROWS: u64 = 20;
 
 /// Show an agent with its steps, sub-agents, approvals and budget.
@@ -74,6 +74,12 @@ async fn summary(name: &str, server: &Server, out: &CliOutput) -> Result<String,
         hidden => lines(format!("{hidden} more: {command}")),
     };
     let mut fields = show::fields(&agent, &answer);
+    if let Some(origin) = show::origin(&agent) {
+        fields.row(["forked from", &origin]);
+    }
+    if let Some(holder) = &agent.budget_of {
+        fields.row(["budget", &format!("shared with {holder} and its forks")]);
+    }
     if let Some(metered) = metered_summary(&agent.id.to_string(), server).await? {
         fields.row(["model calls", &metered]);
     }
@@ -91,14 +97,19 @@ async fn summary(name: &str, server: &Server, out: &CliOutput) -> Result<String,
         // An agent that has lost its archived journal must still show why it is parked.
         Err(e) => sections.push(lines(format!("cannot read the steps: {}", e.message()))),
     }
-    if agent.children > 0 {
-        let children = routes::AgentList
+    for (count, filter, subcommand) in [
+        (agent.children, "parent", "ls --parent"),
+        (agent.forks, "forked_from", "ls --forked-from"),
+    ] {
+        let related = routes::AgentList
             .query("namespace", &agent.namespace)
-            .query("parent", &agent.name)
+            .query(filter, &agent.name)
             .query("limit", SUMMARY_ROWS);
-        if let Some(page) = if_allowed(server.call(children).await)? {
-            let all = advice::command("ls --parent", &agent);
-            sections.push(out.rendered(&show::agents(page.items)) + &more(agent.children, all));
+        if count > 0
+            && let Some(page) = if_allowed(server.call(related).await)?
+        {
+            let all = advice::command(subcommand, &agent);
+            sections.push(out.rendered(&show::agents(page.items)) + &more(count, all));
         }
     }
     sections.extend(

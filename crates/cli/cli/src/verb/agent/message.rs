@@ -59,7 +59,11 @@ pub struct CallArgs {
     key: Option<String>,
 }
 
-fn keyed<B, R>(route: ApiRequest<B, R>, name: &str, key: Option<String>) -> ApiRequest<B, R> {
+pub(super) fn keyed<B, R>(
+    route: ApiRequest<B, R>,
+    name: &str,
+    key: Option<String>,
+) -> ApiRequest<B, R> {
     let request = route.at(name);
     match key {
         Some(key) => request.key(key),
@@ -101,7 +105,7 @@ fn report_blocked(agent: &str, noun: &str, blocked: &AgentBlocked, out: &CliOutp
     ));
 }
 
-async fn await_turn(
+pub(super) async fn await_turn(
     name: &str,
     message: &str,
     server: &Server,

@@ -6,6 +6,8 @@ mod budget;
 mod change;
 mod deploy;
 mod follow;
+mod fork;
+mod fork_plan;
 mod get;
 pub(crate) mod logs;
 mod message;
@@ -65,6 +67,8 @@ pub enum AgentCommand {
     Get(get::GetArgs),
     /// List the finished turns of an agent, or show one
     Turns(turns::TurnsArgs),
+    /// Start a new agent from a past turn, with the state and files of that time
+    Fork(Box<fork::ForkArgs>),
     /// Print the output of an agent
     Logs(logs::LogsArgs),
     /// Send a message to an agent or a topic
@@ -108,6 +112,9 @@ pub struct LsArgs {
     /// List only the direct sub-agents of this agent
     #[arg(long, value_name = "AGENT")]
     parent: Option<String>,
+    /// List only the direct forks of this agent
+    #[arg(long, value_name = "AGENT")]
+    forked_from: Option<String>,
     /// Filter by the name or ID of the creating token
     #[arg(long, value_name = "TOKEN")]
     owner: Option<String>,
@@ -155,11 +162,13 @@ pub async fn run(command: AgentCommand, server: &Server, out: &CliOutput) -> Cli
             list,
             filters,
             parent,
+            forked_from,
             owner,
         }) => {
             let request = list
                 .apply_filters(filters.request())
                 .maybe("parent", parent)
+                .maybe("forked_from", forked_from)
                 .maybe("owner", owner);
             listing::show(server, out, request, list.limit, list.watch, show::agents).await?;
         }
@@ -169,6 +178,7 @@ pub async fn run(command: AgentCommand, server: &Server, out: &CliOutput) -> Cli
         AgentCommand::Undeploy(args) => types::undeploy(&args, server, out).await?,
         AgentCommand::Get(args) => get::run(&args, server, out).await?,
         AgentCommand::Turns(args) => turns::run(&args, server, out).await?,
+        AgentCommand::Fork(args) => fork::run(&args, server, out).await?,
         AgentCommand::Logs(args) => logs::run(&args, server, out).await?,
         AgentCommand::Send(args) => message::send(args, server, out).await?,
         AgentCommand::Call(args) => message::call(args, server, out).await?,

@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 
 use crate::attach_args::AttachArgs;
 use crate::exit::Failure;
+use crate::model_args::ModelArgs;
 use crate::output::CliOutput;
 use crate::output::text::quoted;
 use crate::script_file::{Script, mentioned_files};
@@ -25,8 +26,6 @@ use crate::{missing_files, spec_file};
 
 /// An agent file, or a name with a command and its settings.
 #[derive(Args, Debug)]
-#[command(mut_arg("publish", |flag| flag.hide(true)))]
-#[command(mut_arg("image_settings", |flag| flag.hide(true)))]
 pub struct ProgramArgs {
     /// Agent file, a directory with agent.yaml, or - for standard input; with a command or --image, the agent's name
     #[arg(value_name = "FILE|NAME")]
@@ -34,6 +33,15 @@ pub struct ProgramArgs {
     /// Agent name; overrides the name in the file
     #[arg(long)]
     name: Option<Name>,
+    #[command(flatten)]
+    flags: ProgramFlags,
+}
+
+/// A program's command and settings.
+#[derive(Args, Debug)]
+#[command(mut_arg("publish", |flag| flag.hide(true)))]
+#[command(mut_arg("image_settings", |flag| flag.hide(true)))]
+pub(super) struct ProgramFlags {
     /// Set an environment variable, overriding the file; NAME alone copies your value; may be repeated
     #[arg(short, long = "env", value_name = "NAME[=VALUE]", value_parser = variable)]
     env: Vec<(String, String)>,
@@ -93,7 +101,33 @@ pub(super) struct UploadedSpec {
 
 impl ProgramArgs {
     pub(super) async fn upload(&self, server: &Server) -> Result<UploadedSpec, Failure> {
-        let (mut spec, mut inputs, mut source) = self.read()?;
+        let name = self.name.as_ref();
+        self.flags.upload(&self.target, name, server).await
+    }
+}
+
+impl ProgramFlags {
+    /// Whether the flags describe a program without a file.
+    pub(super) fn has_command(&self) -> bool {
+        !self.command.is_empty() || self.image.is_some()
+    }
+
+    /// Whether any flag is given.
+    pub(super) fn has_settings(&self) -> Result<bool, Failure> {
+        Ok(self.flag_fields()? != json!({})
+            || !self.env.is_empty()
+            || self.attached.queue
+            || self.attached.models != ModelArgs::default())
+    }
+
+    /// `target` is an agent file, or the agent's name if there is a command.
+    pub(super) async fn upload(
+        &self,
+        target: &Path,
+        name: Option<&Name>,
+        server: &Server,
+    ) -> Result<UploadedSpec, Failure> {
+        let (mut spec, mut inputs, mut source) = self.read(target)?;
         inputs.spec.env.extend(self.env.iter().cloned());
         let attached = &mut Arc::make_mut(&mut spec.program.instance).attached;
         let models = &self.attached.models;
@@ -108,10 +142,7 @@ impl ProgramArgs {
         spec.set_inputs(&inputs.spec).map_err(Failure::internal)?;
         let mut fields: BTreeMap<String, Json> = serde_json::from_str(&spec.to_request())
             .map_err(|e| Failure::internal(e.to_string()))?;
-        let name = self
-            .name
-            .as_ref()
-            .map_or_else(|| spec.name.to_string(), Name::to_string);
+        let name = name.map_or_else(|| spec.name.to_string(), Name::to_string);
         fields.insert("agent".to_owned(), Json::of(&name));
         fields.insert("namespace".to_owned(), Json::of(&inputs.spec.namespace));
         source.image = fields
@@ -127,11 +158,11 @@ impl ProgramArgs {
         })
     }
 
-    fn read(&self) -> Result<(AgentSpec, Submission, SpecSource), Failure> {
+    fn read(&self, path: &Path) -> Result<(AgentSpec, Submission, SpecSource), Failure> {
         let mut flags = self.flag_fields()?;
-        let target = self.target.to_string_lossy();
-        if self.command.is_empty() && self.image.is_none() {
-            if Script::detect(&self.target).is_some() {
+        let target = path.to_string_lossy();
+        if !self.has_command() {
+            if Script::detect(path).is_some() {
                 return Err(
                     Failure::usage(format!("{target} is a program, not an agent file")).next(
                         format!(
@@ -141,7 +172,7 @@ impl ProgramArgs {
                     ),
                 );
             }
-            if target != "-" && !self.target.exists() && target.parse::<Name>().is_ok() {
+            if target != "-" && !path.exists() && target.parse::<Name>().is_ok() {
                 return Err(Failure::usage(format!(
                     "there is no file {target}, and no command was given"
                 ))
@@ -154,7 +185,7 @@ impl ProgramArgs {
                     "this flag cannot be used with an agent file: set `{field}` in the file"
                 )));
             }
-            let (source, path, directory) = SpecSource::read(&self.target, "agent.yaml")?;
+            let (source, path, directory) = SpecSource::read(path, "agent.yaml")?;
             let draft = source.parse(parse_agent_draft)?;
             let inputs = spec_file::workload_inputs(draft.inputs, &directory, &path)?;
             return Ok((draft.spec, inputs, source));
@@ -239,15 +270,21 @@ impl UploadedSpec {
         limit: TimeLimit,
         out: &CliOutput,
     ) -> Result<Value, Failure> {
+        let request = route.at(&self.name).any_json(&self.fields);
+        self.submit(request.untyped(), limit, out).await
+    }
+
+    /// Sends a request whose body contains the spec.
+    pub(super) async fn submit(
+        &self,
+        request: ApiRequest,
+        limit: TimeLimit,
+        out: &CliOutput,
+    ) -> Result<Value, Failure> {
         if let Some(warning) = &self.warning {
             out.note(warning);
         }
-        let request = route
-            .at(&self.name)
-            .query("fit", self.fit)
-            .any_json(&self.fields)
-            .extra_timeout(LONG_POLL)
-            .untyped();
+        let request = request.query("fit", self.fit).extra_timeout(LONG_POLL);
         let send = async || self.server.exchange(request.clone()).await;
         self.source.send(send, limit, &self.server, out).await
     }
@@ -265,8 +302,8 @@ mod tests {
         args: ProgramArgs,
     }
 
-    fn args(line: &str) -> ProgramArgs {
-        Line::parse_from(line.split(' ')).args
+    fn args(line: &str) -> ProgramFlags {
+        Line::parse_from(line.split(' ')).args.flags
     }
 
     #[test]
@@ -280,7 +317,8 @@ mod tests {
 
     #[test]
     fn a_flag_is_not_ignored_next_to_a_file() {
-        let error = args("run agent.yaml --memory 1Gi").read().err().unwrap();
+        let flags = args("run agent.yaml --memory 1Gi");
+        let error = flags.read(Path::new("agent.yaml")).err().unwrap();
         assert!(error.message().contains("`resources`"), "{error}");
     }
 }

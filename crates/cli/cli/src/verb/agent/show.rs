@@ -45,9 +45,11 @@ pub(super) fn agents(items: Vec<AgentView>) -> Table {
         ("tokens", Column::ExtraRight),
         ("cost", Column::ExtraRight),
         ("age", Column::Right),
+        ("forked from", Column::IfUsed),
         ("message", Column::Cut),
     ]);
     for agent in items {
+        let origin = origin(&agent).unwrap_or_default();
         table.row([
             agent.name,
             agent.namespace,
@@ -57,10 +59,17 @@ pub(super) fn agents(items: Vec<AgentView>) -> Table {
             agent.usage.tokens.to_string(),
             agent.usage.cost.to_string(),
             human::age(agent.created, now()),
+            origin,
             agent.message.unwrap_or_default(),
         ]);
     }
     table
+}
+
+/// The agent and turn that a fork started from.
+pub(super) fn origin(agent: &AgentView) -> Option<String> {
+    let source = agent.forked_from.as_ref()?;
+    Some(format!("{} after turn {}", source.agent, source.turn))
 }
 
 pub(super) fn steps(items: &[Value]) -> Result<Table, Failure> {

@@ -6,7 +6,8 @@ use prism_api::routes;
 use prism_types::Reason;
 use serde_json::Value;
 
-use super::show::{PREVIEW_COLUMNS, preview};
+use super::get;
+use super::show::{self, PREVIEW_COLUMNS, preview};
 use crate::exit::Failure;
 use crate::listing::{self, WatchArgs};
 use crate::output::{CliOutput, Column, Format, Table, doc, human, text};
@@ -20,7 +21,7 @@ Examples:
   prismctl agent turns chat/alice 12
 
 A turn is an actor's work on one message or call. Prism keeps an agent's last
-10,000 turns for 30 days.")]
+10,000 turns for 30 days. `agent fork` can start after the recent ones.")]
 pub struct TurnsArgs {
     /// Agent name or ID
     agent: String,
@@ -36,6 +37,14 @@ pub struct TurnsArgs {
 pub(super) async fn run(args: &TurnsArgs, server: &Server, out: &CliOutput) -> Result<(), Failure> {
     let request = routes::AgentTurns.at(&args.agent);
     let Some(number) = args.number else {
+        if out.format == Format::Table {
+            let agent = get::if_allowed(get::view(&args.agent, server).await)?;
+            if let Some(origin) = agent.as_ref().and_then(show::origin) {
+                out.note(&format!(
+                    "forked from {origin}; the earlier turns belong to that agent"
+                ));
+            }
+        }
         return listing::show_json(
             server,
             out,
@@ -73,6 +82,7 @@ fn table(items: &[Value]) -> Result<Table, Failure> {
         ("steps", Column::Right),
         ("version", Column::ExtraRight),
         ("tokens", Column::ExtraRight),
+        ("forkable", Column::Whole),
         ("subject", Column::Extra),
         ("message", Column::Cut),
         ("result", Column::Cut),
@@ -87,6 +97,7 @@ fn table(items: &[Value]) -> Result<Table, Failure> {
             turn.step_count.to_string(),
             turn.version.map(|it| it.to_string()).unwrap_or_default(),
             turn.tokens.to_string(),
+            if turn.forkable { "yes" } else { "no" }.to_owned(),
             turn.subject.unwrap_or_default(),
             preview(item.get("body")),
             turn.error.map_or_else(

@@ -1,12 +1,11 @@
 //! Asks on a terminal before a volume's files are replaced.
 
-use std::io::{self, IsTerminal};
-
 use prism_api::{VolumeStatus, routes};
-use prism_types::{Fault, Reason};
+use prism_types::Reason;
 
 use crate::exit::Failure;
 use crate::output::CliOutput;
+use crate::prompt;
 use crate::server::Server;
 
 pub(super) async fn replacement(
@@ -14,7 +13,7 @@ pub(super) async fn replacement(
     server: &Server,
     out: &CliOutput,
 ) -> Result<(), Failure> {
-    if !(io::stdin().is_terminal() && io::stderr().is_terminal() && out.terminal) {
+    if !(prompt::can_ask() && out.terminal) {
         return Ok(());
     }
     match server.call(routes::VolumeGet.at(name)).await {
@@ -28,28 +27,5 @@ pub(super) async fn replacement(
         Err(why) if why.reason() != Some(Reason::Forbidden) => return Err(why),
         _ => {}
     }
-    out.note(&format!("replace all files of volume {name}? [y/N]"));
-    let read = || {
-        let mut line = String::new();
-        io::stdin().read_line(&mut line).is_ok() && is_yes(&line)
-    };
-    if prism_spawn::blocking(read).await.unwrap_or(false) {
-        return Ok(());
-    }
-    Err(Failure::failed(Fault::Output, "nothing was changed").code(Reason::Cancelled.as_code()))
-}
-
-fn is_yes(answer: &str) -> bool {
-    matches!(answer.trim().to_lowercase().as_str(), "y" | "yes")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_an_explicit_yes_confirms() {
-        assert!(["y\n", " YES\n"].into_iter().all(is_yes));
-        assert!(!["", "\n", "n\n", "yesterday\n"].into_iter().any(is_yes));
-    }
+    prompt::confirm(&format!("replace all files of volume {name}?"), out).await
 }

@@ -8,8 +8,8 @@ use super::calls::TurnCalls;
 use super::timeline::TurnTimeline;
 use super::turn::Turn;
 use super::value::ValueText;
-use crate::pages::agents::agent_url;
 use crate::pages::agents::json::shorten;
+use crate::pages::agents::{agent_url, fork};
 use crate::pages::model_calls::cells;
 use crate::ui::{Badge, Cell};
 use crate::{PageContext, format};
@@ -21,6 +21,7 @@ const ERROR_CHARS: usize = 4_000;
 pub(super) struct TurnCard {
     number: u64,
     url: String,
+    fork_url: Option<String>,
     /// Set unless the turn has completed.
     state: Option<Badge>,
     started: Cell,
@@ -60,6 +61,7 @@ impl TurnCard {
         Self {
             number: turn.number,
             url: agent_url(cx, agent, "", &[("turn", number.as_str())]),
+            fork_url: fork::url(cx, agent, turn.number).filter(|_| turn.is_forkable),
             state: match outcome {
                 Some(Ok(_)) => None,
                 Some(Err(_)) => Some(Badge::state("FAILED")),

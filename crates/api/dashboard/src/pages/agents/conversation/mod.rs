@@ -17,6 +17,7 @@ use prism_api::{Op, Page, routes};
 use self::calls::TurnCalls;
 use self::card::TurnCard;
 use self::turn::Turn;
+use super::lineage;
 use crate::api::PageRequest;
 use crate::{PageContext, PageError, PageResult};
 
@@ -25,6 +26,8 @@ const PAGE_TURNS: u32 = 10;
 #[derive(Default, Template)]
 #[template(path = "agents/conversation.html")]
 pub(super) struct Conversation {
+    /// Set on the page that has a fork's first turn.
+    origin: Option<String>,
     turns: Vec<TurnCard>,
     notices: Vec<String>,
     /// Approvals follow the turns, where they can be out of view.
@@ -59,7 +62,11 @@ impl Conversation {
     /// `page` has the newest turn first.
     fn new(cx: &PageContext, agent: &AgentView, page: Page<Turn>, calls: TurnCalls) -> Self {
         let turns = page.items.iter().rev();
+        let source = agent.forked_from.as_ref();
         Self {
+            origin: source
+                .filter(|_| page.next.is_none())
+                .map(lineage::describe),
             turns: turns
                 .map(|turn| TurnCard::new(cx, agent, turn, &calls))
                 .collect(),

@@ -25,6 +25,7 @@ pub(super) struct Turn {
     pub(super) step_count: u64,
     /// The `receive` step that holds the message of the open turn.
     pub(super) receive: Option<String>,
+    pub(super) is_forkable: bool,
 }
 
 /// The fields are those of the result of a `receive` step.
@@ -68,6 +69,7 @@ impl From<TurnView> for Turn {
             steps: turn.steps,
             step_count: turn.step_count.into(),
             receive: None,
+            is_forkable: turn.forkable,
         }
     }
 }
@@ -110,6 +112,7 @@ impl Turn {
             steps,
             step_count,
             receive: receive.map(|step| step.name),
+            is_forkable: false,
         })
     }
 }

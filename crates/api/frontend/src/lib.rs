@@ -1,5 +1,5 @@
-//! The interface between the gateway and its frontends: the dashboard, E2B, MCP and gRPC. A
-//! frontend translates its own protocol into API requests, which carry the client's credentials.
+//! The interface between the gateway and its frontends: the dashboard, E2B, MCP, A2A and gRPC.
+//! A frontend translates its own protocol into API requests, which carry the client's credentials.
 
 #![forbid(unsafe_code)]
 

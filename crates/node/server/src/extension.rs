@@ -86,7 +86,7 @@ impl NodeExtension for ServerExtension {
         let names = [
             Some(gateway.server.clone()),
             config.advertise.clone(),
-            public_url,
+            public_url.clone(),
         ];
         let e2b = E2bConfig {
             has_bucket: config.offers.bucket.is_some(),
@@ -96,6 +96,7 @@ impl NodeExtension for ServerExtension {
             prism_e2b::frontend(e2b, gateway.connections_max),
             prism_dashboard::frontend(self.public_url.clone()),
             prism_mcp::frontend(names.into_iter().flatten()),
+            prism_a2a::frontend(public_url),
         ]);
         let services = services::all(self, config, gateway)?;
         gateway.services.extend(services);

@@ -56,6 +56,7 @@ const FORBIDDEN: &[ForbiddenEdges] = &[
     },
     ForbiddenEdges {
         from: &[
+            "prism-a2a",
             "prism-client",
             "prism-dashboard",
             "prism-e2b",

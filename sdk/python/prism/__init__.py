@@ -4,6 +4,8 @@ TYPE_CHECKING = False
 
 _EXPORTS = {
     "_codec": "decode",
+    "a2a.agent": "A2AAgent",
+    "a2a.replies": "A2AError A2AReply",
     "agents.actions": "Pending first",
     "agents.actors": "Actor method on_message",
     "agents.directory": "checkpoint db directory",
@@ -32,6 +34,8 @@ _EXPORTS = {
 
 if TYPE_CHECKING:
     from ._codec import decode as decode
+    from .a2a.agent import A2AAgent as A2AAgent
+    from .a2a.replies import A2AError as A2AError, A2AReply as A2AReply
     from .agents.actions import Pending as Pending, first as first
     from .agents.actors import Actor as Actor, method as method, on_message as on_message
     from .agents.directory import checkpoint as checkpoint, db as db, directory as directory

@@ -41,6 +41,8 @@ export class Attempt implements StepContext {
   readonly attempt: number;
   readonly effectKey: string;
   readonly signal: AbortSignal;
+  /** The start of the step's first attempt, in Unix milliseconds. */
+  readonly started: number;
   readonly effects = { send: [] as Json[], set: [] as Json[] };
   /** Stops the waits that the attempt's code has begun. */
   readonly waits = new Set<() => void>();
@@ -59,6 +61,7 @@ export class Attempt implements StepContext {
     this.name = step.name;
     this.attempt = step.attempt;
     this.effectKey = step.effect_key;
+    this.started = step.started;
     this.signal = signal;
   }
 

@@ -1,5 +1,7 @@
 // The TypeScript SDK for Prism's durable agents.
 
+export { A2AAgent, type A2AOptions, type A2ASendOptions } from "./a2a/agent.ts";
+export { type A2AArtifact, A2AError, type A2AErrorCode, type A2APart, type A2AReply } from "./a2a/replies.ts";
 export type { ActionOptions, WaitOptions } from "./action.ts";
 export { type Actor, type ActorDefinition, type ActorHandle, actor } from "./actors.ts";
 export { type Agent, type AgentInfo, type Budget, type Child, type SpawnOptions, agent, cancel, info, join, spawn } from "./agents.ts";

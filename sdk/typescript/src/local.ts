@@ -30,7 +30,18 @@ export interface LocalWork {
   edits?: TurnEdits;
 }
 
-type Outcome = { result: Json } | { error: { message: string; retry?: boolean; kind?: string; timed_out?: boolean; retry_after?: string } };
+type Failure = { message: string; retry?: boolean; kind?: string; timed_out?: boolean; retry_after?: string };
+type Outcome = { result: Json } | { error: Failure };
+
+/** Ends an attempt of the SDK's own step with these fields as its `error`, and logs nothing. */
+export class AttemptEnd extends Error {
+  readonly fields: Failure;
+
+  constructor(fields: Failure) {
+    super(fields.message);
+    this.fields = fields;
+  }
+}
 
 /** Waits for `work` for at most `limit` milliseconds. */
 export async function within(limit: number, work: Promise<unknown>): Promise<void> {
@@ -145,6 +156,7 @@ export class LocalStep implements Call {
   }
 
   #failure({ signal, attempt, retryAfter }: Attempt, error: unknown): Outcome {
+    if (error instanceof AttemptEnd) return { error: error.fields };
     if (signal.reason instanceof StepTimeout) return { error: { message: describe(signal.reason), timed_out: true } };
     const interrupted = signal.aborted || error instanceof Cancelled;
     if (!interrupted) this.scope.session.environment.log(`attempt ${attempt} of step ${this.name} failed`, error);

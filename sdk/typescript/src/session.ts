@@ -1,5 +1,6 @@
 // One run of an agent.
 
+import type { PeerNetwork } from "./a2a/network.ts";
 import { Cancellations } from "./cancellations.ts";
 import type { Connection } from "./connection.ts";
 import { Dispatcher } from "./dispatcher.ts";
@@ -17,6 +18,8 @@ export interface Environment {
   directory?: string;
   type?: string;
   key?: string;
+  /** The test runner's stand-in for the network between agents. */
+  peers?: PeerNetwork;
   /** Reports a problem that the program survives. */
   log: (message: string, error?: unknown) => void;
 }

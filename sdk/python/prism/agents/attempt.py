@@ -50,6 +50,8 @@ class Attempt:
         self.name: str = step["name"]
         self.number: int = step["attempt"]
         self.effect_key: str = step["effect_key"]
+        # The start of the step's first attempt, in Unix milliseconds.
+        self._started: int | None = step.get("started")
         self.tokens, self.cost, self.streamed_bytes = 0, 0.0, 0
         # The usage that an adapter has seen. It counts unless the step reports its own.
         self.metered_tokens, self.metered_cost = 0, 0.0
@@ -182,6 +184,13 @@ async def run_step(
     return result
 
 
+class AttemptEnd(Exception):
+    """Ends an attempt of the SDK's own step with these fields as its `error`, and logs nothing."""
+
+    def __init__(self, **fields: object) -> None:
+        self.fields = fields
+
+
 class _TimedOut(Exception):
     """An attempt was stopped at its timeout."""
 
@@ -274,6 +283,8 @@ class LocalStep:
         except Cancelled as error:
             await self._session.call("finish", self._failure(attempt, error, retry=True))
             raise
+        except AttemptEnd as end:
+            return attempt._outcome(error=end.fields)
         except _TimedOut as error:
             print(f"prism: step {attempt.name}: {error}", file=sys.stderr)
             return attempt._outcome(error={"message": str(error), "timed_out": True})

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 
 from .._dual import BLOCKING, block
 from .._json import dumps
+from ..a2a.network import PeerNetwork
 from ..agents.program import Entry, drive
 from ..agents.scope import Scope
 from ..agents.session import Json, Session
@@ -59,6 +60,7 @@ class Process:
         self._root = Scope(session)
         self.group = ThreadGroup(agent.cluster, self._root)
         session.environ, session.suspends = environ, False
+        session.adapter_state[PeerNetwork] = simulation.peers
         session.main_thread = threading.Thread(target=self._main, name=f"agent {agent.name}", daemon=True)
         self.group.adopt(session.main_thread)
         session.main_thread.start()

@@ -10,6 +10,7 @@ from ..agents.policy import Duration, span
 from ..agents.session import Json
 from ..errors import UsageError
 from .handles import AgentHandle, Code, entry_of, operation, plain
+from .peers import A2AMessage, A2AStub
 from .records import AgentRecord, millis
 from .simulation import Simulation
 
@@ -98,6 +99,13 @@ class Runner:
     def stub_sweep(self, function: Callable[[Json], dict[str, Any] | None]) -> None:
         """Like `stub_job`, for sweeps."""
         self._simulation.stubs.functions["sweep"] = function
+
+    def stub_a2a(self, url: str, function: Callable[[A2AMessage], object]) -> A2AStub:
+        """Handle the messages to an A2A agent.
+
+        The function returns a result or `InputRequired`, raises to fail, or returns `None` to keep working.
+        """
+        return self._simulation.peers.add(url, function)
 
     def crash_at(self, label: str, *, when: Literal["before", "during", "after"] = "after") -> None:
         """Kill a process once, at the next step of this function or action.

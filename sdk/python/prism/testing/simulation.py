@@ -16,6 +16,7 @@ from . import api, recovery, turns
 from .cluster import Cluster
 from .errors import Stuck, Unsupported
 from .files import Directory
+from .peers import StubNetwork
 from .process import Process, Request
 from .records import AgentRecord, Step, label_of
 from .stubs import Stubs
@@ -50,6 +51,10 @@ class Simulation:
         self._all: list[Process] = []
         self._changes, self._closed = 0, False
         self._problem: Exception | None = None
+        self.peers = StubNetwork(lambda: self.cluster.now / 1000, self._report)
+
+    def _report(self, problem: Exception) -> None:
+        self._problem = self._problem or problem
 
     def add_program(self, agent: AgentRecord, entry: Entry, environ: dict[str, str]) -> None:
         directory = Directory(Path(self._root.name, str(len(self.programs))))

@@ -65,7 +65,7 @@ export class Run implements Transport {
       if (error !== undefined) this.#agent.cause = error;
       logs.push(error === undefined ? message : `${message}: ${describe(error)}`);
     };
-    this.session = await connect(entry, this, { directory: this.#directory, type, key, log });
+    this.session = await connect(entry, this, { directory: this.#directory, type, key, log, peers: this.#world.peers });
     if (this.#agent.run === this) await drive(entry, this.session);
   }
 

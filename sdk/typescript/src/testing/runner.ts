@@ -9,6 +9,7 @@ import { plain } from "../values.ts";
 import type { CommandResult } from "../work.ts";
 import { type Replies, TestAgent } from "./agent.ts";
 import { Clock } from "./clock.ts";
+import type { A2AMessage, A2AStub } from "./peers.ts";
 import { type CrashPoint, World } from "./world.ts";
 
 export interface RunnerOptions {
@@ -95,6 +96,11 @@ export class Runner implements Disposable {
 
   stubSweep(stub: (spec: Record<string, unknown>) => object): void {
     this.#stubSubmission("sweep", stub);
+  }
+
+  /** Answers the messages to an A2A agent with a result or an `InputRequired`. An error fails the task, and no result keeps it working. */
+  stubA2A(url: string, stub: (message: A2AMessage) => unknown): A2AStub {
+    return this.#world.peers.add(url, stub);
   }
 
   #stubSubmission(kind: string, stub: (spec: Record<string, unknown>) => object): void {

@@ -7,6 +7,7 @@ import { join } from "node:path";
 import { type Duration, milliseconds } from "../duration.ts";
 import type { Entry } from "../program.ts";
 import type { Json } from "../values.ts";
+import { StubNetwork } from "./peers.ts";
 import { AgentRecord, type Mail, type Outcome, Refusal, type StepRecord } from "./records.ts";
 
 const GRACE_MS = 30_000;
@@ -30,6 +31,7 @@ export class World {
   /** How to answer each open call, by ID. */
   readonly calls = new Map<string, { to: AgentRecord; answer: (outcome: Outcome) => void }>();
   readonly stubs = new Map<string, (action: never) => Json>();
+  readonly peers: StubNetwork = new StubNetwork(this);
   readonly crashes: { label: string; when: CrashPoint }[] = [];
   replaysAlways = false;
   /** Something that a program did and the model lacks. The test's operation throws it. */

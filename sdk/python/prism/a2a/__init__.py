@@ -1,0 +1,1 @@
+"""Calls other agents over the A2A protocol."""

@@ -1,5 +1,6 @@
 //! Integration tests of `prism-e2e`, linked into one program.
 
+mod a2a;
 mod access;
 mod agents;
 mod alone;

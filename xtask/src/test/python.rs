@@ -32,6 +32,7 @@ const TYPED_PYTHON: &[&str] = &[
     "examples/digits-pipeline",
     "examples/pool-provider",
     "examples/stack/app",
+    "test/e2e/tests/a2a/plain_client.py",
     "test/e2e/tests/agents/replay/slot_files.py",
     "test/e2e/tests/agents/shell/many_steps.py",
     "test/e2e/tests/builds/describe.py",

@@ -105,6 +105,8 @@ bugs! {
     CooledNotStored = "cooled-not-stored",
     /// The commit that warms a record leaves its cold keys in the store.
     WarmedStaysCold = "warmed-stays-cold",
+    /// A fork gets its original's current directory instead of that of its turn.
+    ForkHasLaterFiles = "fork-has-later-files",
 }
 
 impl Bug {
@@ -128,7 +130,7 @@ impl Bug {
             Self::ArchiveLosesSteps | Self::EffectKeyPerAttempt => "effects_happen_once",
             Self::ParkIgnored => "parked_steps_need_an_operator",
             Self::AgentOutlivesLease => "an_agent_has_one_process",
-            Self::DirectorySavedLate => "directories_match_journals",
+            Self::DirectorySavedLate | Self::ForkHasLaterFiles => "directories_match_journals",
             Self::SendNotReplayed => "messages_arrive_once_in_order",
             Self::NeverUnarchived => "agents_finish",
             Self::WarmedStaysCold => "cold_records_are_unchanged",

@@ -11,7 +11,7 @@ use tokio::sync::{Mutex, Semaphore};
 
 use crate::marks::MARK_LIMIT;
 use crate::pins::ObjectPins;
-use crate::roots::{decode_archive, encode_archive};
+use crate::roots::{decode_archive, encode_archive, encode_point_archive};
 use crate::schedule::PassSchedule;
 use crate::{
     BlobAnswer, BlobCall, BlobError, BlobRef, FULL_BATCH, FileContent, LiveRoots, OBJECT_BYTES,
@@ -170,6 +170,19 @@ impl ReplicatedBlobs {
         references: Vec<BlobRef>,
     ) -> Result<BlobRef, BlobError> {
         self.put(namespace, encode_archive(body, &references)).await
+    }
+
+    /// Stores archived fork points, which keep these payloads and directory versions from being
+    /// collected. Needs data format 5.
+    pub async fn put_point_archive(
+        &self,
+        namespace: &Name,
+        body: &[u8],
+        payloads: &[BlobRef],
+        directories: &[BlobRef],
+    ) -> Result<BlobRef, BlobError> {
+        let archive = encode_point_archive(body, payloads, directories);
+        self.put(namespace, archive).await
     }
 
     /// Reads the body of an archive.

@@ -14,6 +14,8 @@ use crate::{
 };
 
 const ARCHIVE_FORMAT: u8 = 1;
+/// An archive that also references directory versions. It needs data format 5.
+const POINT_ARCHIVE_FORMAT: u8 = 2;
 /// The roots that are read from their file at once.
 const ROOT_BATCH: usize = 4096;
 /// The most pages that a traversal remembers. A forgotten page is read again.
@@ -26,7 +28,7 @@ pub enum Root {
     Payload(BlobRef),
     /// A directory version, which references chunks directly or through pages.
     Directory(BlobRef),
-    /// An agent's archived journal, which references payloads.
+    /// An agent's archived journal or fork points, which reference payloads and directory versions.
     Archive(BlobRef),
 }
 
@@ -43,14 +45,31 @@ pub(crate) fn encode_archive(body: &[u8], references: &[BlobRef]) -> Bytes {
     [&header, body].concat().into()
 }
 
-pub(crate) fn decode_archive(archive: &Bytes) -> Result<(Vec<BlobRef>, Bytes), BlobError> {
-    let (references, body) = archive
-        .strip_prefix(&[ARCHIVE_FORMAT])
-        .and_then(|batch_start| postcard::take_from_bytes(batch_start).ok())
-        .ok_or_else(|| {
-            BlobError::Invalid("the archived journal has an unknown format".to_owned())
-        })?;
-    Ok((references, archive.slice_ref(body)))
+pub(crate) fn encode_point_archive(
+    body: &[u8],
+    payloads: &[BlobRef],
+    directories: &[BlobRef],
+) -> Bytes {
+    let header =
+        postcard::serialize_with_flavor(&(payloads, directories), vec![POINT_ARCHIVE_FORMAT])
+            .expect("lists and numbers always encode");
+    [&header, body].concat().into()
+}
+
+/// Returns the blobs that an archive references, and its body.
+pub(crate) fn decode_archive(archive: &Bytes) -> Result<(Vec<Root>, Bytes), BlobError> {
+    let unknown = || BlobError::Invalid("the archive has an unknown format".to_owned());
+    let list = |bytes| postcard::take_from_bytes::<Vec<BlobRef>>(bytes).map_err(|_| unknown());
+    let (format, rest) = archive.split_first().ok_or_else(unknown)?;
+    let (payloads, rest) = list(rest)?;
+    let (directories, body) = match *format {
+        ARCHIVE_FORMAT => (Vec::new(), rest),
+        POINT_ARCHIVE_FORMAT => list(rest)?,
+        _ => return Err(unknown()),
+    };
+    let roots = (payloads.into_iter().map(Root::Payload))
+        .chain(directories.into_iter().map(Root::Directory));
+    Ok((roots.collect(), archive.slice_ref(body)))
 }
 
 /// A blob that must be read, because it may reference other objects.
@@ -158,9 +177,9 @@ impl ReplicatedBlobs {
                 traversal.objects.extend(chunks_of(&entries));
             }
             PendingBlob::Root(Root::Archive(blob)) => {
-                let (payloads, _) = decode_archive(&self.assemble(namespace, blob, head).await?)?;
-                for payload in payloads {
-                    traversal.add(Root::Payload(payload));
+                let (roots, _) = decode_archive(&self.assemble(namespace, blob, head).await?)?;
+                for root in roots {
+                    traversal.add(root);
                 }
             }
         }

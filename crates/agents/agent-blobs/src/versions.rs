@@ -7,8 +7,8 @@ use prism_types::Name;
 
 use crate::pages::chunks_of;
 use crate::{
-    BlobError, BlobRef, Manifest, ObjectId, PageEntry, PageRef, ReplicatedBlobs, VersionBlob,
-    page_batches, parts,
+    BlobError, BlobRef, FileContent, Manifest, ObjectId, PageEntry, PageRef, ReplicatedBlobs,
+    VersionBlob, page_batches, parts,
 };
 
 /// A version's blob, and the objects that it needs apart from those of its pages.
@@ -64,6 +64,49 @@ impl ReplicatedBlobs {
         self.replicate(namespace, &unconfirmed).await?;
         self.ledger.pins.set_durable(namespace, &ids, true);
         Ok(new.blob.stored_bytes())
+    }
+
+    /// The size of the data in version `old` that version `new` lacks. The pages that both share are
+    /// not read, so a chunk that also occurs in one of them is counted.
+    pub async fn replaced_bytes(
+        &self,
+        namespace: &Name,
+        old: BlobRef,
+        new: Option<BlobRef>,
+    ) -> Result<u64, BlobError> {
+        if new == Some(old) {
+            return Ok(0);
+        }
+        let before = self.read_outline(namespace, old).await?;
+        let Some(new) = new else {
+            return Ok(before.blob.stored_bytes());
+        };
+        let after = self.read_outline(namespace, new).await?;
+        let (dropped, added) = (
+            before.pages_not_in(Some(&after)),
+            after.pages_not_in(Some(&before)),
+        );
+        let (_, mut known) = self.read_pages(namespace, &added).await?;
+        known.extend(after.objects);
+        let (mut entries, _) = self.read_pages(namespace, &dropped).await?;
+        if let VersionBlob::Whole(manifest) = &before.blob {
+            entries.extend(manifest.page_entries());
+        }
+        let files = entries.iter().filter_map(PageEntry::content);
+        let chunks = (files.flat_map(FileContent::stored_chunks))
+            .filter_map(|(id, _, length)| known.insert(id).then_some(length as u64));
+        let lists = dropped.iter().map(|page| page.blob.size).chain([old.size]);
+        Ok(chunks.chain(lists).sum())
+    }
+
+    async fn read_outline(
+        &self,
+        namespace: &Name,
+        version: BlobRef,
+    ) -> Result<VersionOutline, BlobError> {
+        let mut heads = self.find(namespace, &[version.into()]).await.into_iter();
+        let head = heads.next().ok_or_else(BlobError::unexpected_answer)??;
+        self.outline(namespace, version, head.data).await
     }
 
     /// Lists the files of a directory version.

@@ -55,6 +55,43 @@ async fn an_archive_keeps_its_payloads() {
 }
 
 #[tokio::test]
+async fn archived_fork_points_keep_their_files_and_values() {
+    let ((cluster, blobs), mut saved) = (TestCluster::start(&[0, 1, 2]), SavedDirectory::new());
+    saved.blobs = cluster.client(0);
+    saved.write("a", "old");
+    let (team, old) = (team(), saved.save());
+    let value = blobs.put(&team, "state".into()).await.unwrap();
+    let points = (blobs.put_point_archive(&team, b"points", &[value], &[old]))
+        .await
+        .unwrap();
+    saved.write("a", "new");
+    let current = Root::Directory(saved.save());
+    let copies = || ["old", "state", "new"].map(|data| cluster.copies(data));
+    cluster.commit(&[current, Root::Archive(points)]);
+    collect(&blobs, 5).await;
+    assert_eq!(copies(), [3, 3, 3]);
+    assert_eq!(blobs.get_archive(&team, points).await.unwrap(), "points");
+    cluster.commit(&[current]);
+    collect(&blobs, 5).await;
+    assert_eq!(copies(), [0, 0, 3]);
+}
+
+#[tokio::test]
+async fn a_version_is_charged_only_for_the_chunks_that_the_next_one_lacks() {
+    let ((cluster, blobs), mut saved) = (TestCluster::start(&[0, 1, 2]), SavedDirectory::new());
+    saved.blobs = cluster.client(0);
+    saved.write("shared", "s".repeat(30_000));
+    saved.write("edited", "a".repeat(10_000));
+    let old = saved.save();
+    saved.write("edited", "b");
+    let (team, new) = (team(), saved.save());
+    let replaced = blobs.replaced_bytes(&team, old, Some(new)).await.unwrap();
+    assert!((10_000..11_000).contains(&replaced), "{replaced}");
+    let unchanged = blobs.replaced_bytes(&team, new, Some(new)).await.unwrap();
+    assert_eq!(unchanged, 0);
+}
+
+#[tokio::test]
 async fn nothing_is_removed_while_the_live_set_is_uncertain() {
     let (cluster, blobs) = TestCluster::start(&[0, 1]);
     cluster.client(0).put(b"a").unwrap();

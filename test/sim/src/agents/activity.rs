@@ -59,7 +59,8 @@ fn commands(sim: &mut Sim, state: &State, healed: bool) -> Vec<Command> {
         return vec![Command::Cluster(ClusterCommand::UpgradeFormat)];
     }
     if table.is_empty() {
-        return vec![create_root(sim)];
+        let id = AgentId::new(1, u128::from(sim.instance_rng.next_u64()));
+        return vec![create(ROOT, id)];
     }
     let mut commands = archive_commands(sim, table);
     for agent in table.agents().filter(|agent| !agent.is_finished()) {
@@ -79,15 +80,15 @@ fn commands(sim: &mut Sim, state: &State, healed: bool) -> Vec<Command> {
         .into_iter()
         .map(AgentStateCommand::Table)
         .map(Command::Agent)
+        .chain(super::forks::next_command(sim, table))
         .collect()
 }
 
-fn create_root(sim: &mut Sim) -> Command {
-    let text = format!("agent: {ROOT}\ncommand: [run]\nresources: {{cpu: 100m, memory: 32Mi}}");
+pub(super) fn create(name: &str, id: AgentId) -> Command {
+    let text = format!("agent: {name}\ncommand: [run]\nresources: {{cpu: 100m, memory: 32Mi}}");
     let spec = prism_spec::parse_agent_draft("agent.yaml", text.as_bytes())
         .expect("the spec is valid")
         .spec;
-    let id = AgentId::new(1, u128::from(sim.instance_rng.next_u64()));
     let agent = prism_state::new_agent(&spec, id, spec.request_digest());
     Command::Agent(AgentStateCommand::Create(
         Box::new(agent),

@@ -2,6 +2,7 @@
 //! code. The programs, the agent host, the agent service and blob storage are models.
 
 mod activity;
+mod forks;
 mod host;
 mod program;
 mod script;
@@ -37,6 +38,7 @@ pub const AGENT_COVERAGE: &[(u64, &str)] = &[
     (100, "an agent's step started on a ticket"),
     (100, "an agent moved to another node"),
     (100, "an agent was paused"),
+    (100, "an agent was forked from an earlier turn"),
     (100, "an agent's lease expired"),
     (100, "an operator gave a parked step its result"),
     (100, "an operator repeated a parked step"),
@@ -59,8 +61,10 @@ pub struct AgentWorld {
 
 impl AgentWorld {
     pub(crate) fn generate(rng: &mut Rng) -> Self {
+        let mut scripts = script::generate(rng);
+        forks::add_scripts(&mut scripts);
         Self {
-            scripts: script::generate(rng),
+            scripts,
             ..Self::default()
         }
     }

@@ -189,7 +189,8 @@ impl Program {
                     directory,
                 };
             }
-            Some(Operation::Stash) => return self.stash(sim),
+            Some(Operation::Stash) => return self.stash(sim, false),
+            Some(Operation::EndTurn) => return self.stash(sim, true),
             Some(Operation::Effect(..)) if sim.has_bug(Bug::ParkIgnored) => StepAction::Local,
             Some(Operation::Effect(policy, _)) => {
                 on_crash = policy;
@@ -205,10 +206,12 @@ impl Program {
             Some(end @ (Operation::StopListening | Operation::Race)) => {
                 return self.abandon_receive(&end);
             }
-            Some(Operation::Receive | Operation::Listen) => StepAction::Receive {
-                subject: None,
-                timeout: None,
-            },
+            Some(Operation::Receive | Operation::Listen | Operation::BeginTurn) => {
+                StepAction::Receive {
+                    subject: None,
+                    timeout: None,
+                }
+            }
             Some(Operation::Spawn(name)) => StepAction::Spawn(Box::new(NewChild {
                 name,
                 entry: Default::default(),
@@ -218,6 +221,16 @@ impl Program {
             })),
             Some(Operation::Join(child)) => StepAction::Join(child),
         };
+        self.begin(sim, name, on_crash, action)
+    }
+
+    fn begin(
+        &self,
+        sim: &mut Sim,
+        name: String,
+        on_crash: OnCrash,
+        action: StepAction,
+    ) -> ProgramCall {
         ProgramCall::Begin(Box::new(BeginStep {
             preview: None,
             name: name.into(),
@@ -235,17 +248,18 @@ impl Program {
             options: StepOptions {
                 detached: self.listens(sim),
                 may_set_aside: true,
+                turn: matches!(self.operation(sim), Some(Operation::BeginTurn)),
                 ..StepOptions::default()
             },
             action,
         }))
     }
 
-    fn stash(&self, sim: &mut Sim) -> ProgramCall {
+    fn stash(&self, sim: &mut Sim, ends_turn: bool) -> ProgramCall {
         ProgramCall::Stash(Box::new(NewStash {
             changes: Vec::new(),
             request: 0,
-            turn: None,
+            turn: ends_turn.then(|| Ok(Payload::null())),
             fiber: "".into(),
             number: self.stash_number + 1,
             state: Payload::of(&(self.position + 1).to_string()),

@@ -35,6 +35,10 @@ pub enum Operation {
     Join(AgentName),
     /// Saves the position in the script.
     Stash,
+    /// Receives the next message, which begins a turn.
+    BeginTurn,
+    /// Like `Stash`, and ends the turn.
+    EndTurn,
 }
 
 #[derive(Default)]

@@ -20,6 +20,13 @@ impl RecordedWrites {
         self.0.entry(step.agent).or_default().extend(position);
     }
 
+    /// Gives a fork the original's writes before the script position at which the fork starts.
+    pub(crate) fn on_fork(&mut self, original: AgentId, fork: AgentId, start: u8) {
+        let earlier = self.0.get(&original).into_iter().flatten().copied();
+        let earlier = Vec::from_iter(earlier.filter(|position| *position < start));
+        self.0.entry(fork).or_default().extend(earlier);
+    }
+
     pub(crate) fn check(&self, agent: AgentId, directory: &[u8]) -> CheckResult {
         let recorded = Vec::from_iter(self.0.get(&agent).into_iter().flatten().copied());
         if recorded == directory {

@@ -21,3 +21,12 @@ pub struct AgentIdentity {
     #[serde(default, skip_serializing_if = "is_default")]
     pub idle_after: Option<Millis>,
 }
+
+impl AgentIdentity {
+    /// Gives Python's sets the same order in each run. Replays depend on it, so it must not change.
+    pub fn hash_seed(agent: AgentId) -> u32 {
+        agent.to_string().bytes().fold(0, |seed: u32, byte| {
+            seed.wrapping_mul(33).wrapping_add(u32::from(byte))
+        })
+    }
+}

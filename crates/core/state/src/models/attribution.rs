@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use prism_agents::{AgentChange, AgentRecord, Record, RecordKey};
+use prism_types::model::ModelBudget;
 use prism_types::{AgentId, Id, InstanceId, JobId, Name, NodeId, RolloutPhase, TimeMs};
 
 use super::record::{BudgetOverride, MeterOwner, ModelAttribution};
@@ -67,7 +68,7 @@ impl State {
         agent: Option<AgentId>,
     ) -> ModelAttribution {
         let agent = agent.and_then(|id| self.agents.agent(id));
-        let agents = agent.into_iter().flat_map(|it| self.agent_lineage(it));
+        let agents = agent.into_iter().flat_map(|it| self.budget_lineage(it));
         ModelAttribution {
             namespace: namespace.clone(),
             account: self.account_of(owner),
@@ -77,16 +78,26 @@ impl State {
         }
     }
 
+    /// An agent and its ancestors, followed by the agent whose budget they share as a fork.
+    fn budget_lineage<'a>(
+        &'a self,
+        agent: &'a AgentRecord,
+    ) -> impl Iterator<Item = &'a AgentRecord> {
+        let top = self.agent_lineage(agent).last();
+        let holder = top.and_then(|it| self.agents.budget_holder(it));
+        self.agent_lineage(agent).chain(holder.map(|it| &**it))
+    }
+
     pub(super) fn root_type(&self, agent: &AgentRecord) -> Option<Name> {
         let root = self.agent_lineage(agent).last()?;
         Some(self.agents.type_of(root)?.name.clone())
     }
 
-    /// The top-level agent above a sub-agent or a step's job, and otherwise the work itself.
+    /// The agent with the budget of a sub-agent, a fork or a step's job, and otherwise the work itself.
     pub(super) fn top_level_work(&self, work: Id) -> Id {
         let of_job = self.meter_owner(work).and_then(|it| it.agent);
         let agent = self.agents.agent(of_job.unwrap_or(AgentId(work)));
-        let root = agent.and_then(|it| self.agent_lineage(it).last());
+        let root = agent.and_then(|it| self.budget_lineage(it).last());
         root.map_or(work, |it| it.id.0)
     }
 
@@ -136,7 +147,7 @@ impl State {
                 }
                 Change::Agent(AgentStateChange::Table(AgentChange::Remove(RecordKey::Agent(
                     id,
-                )))) => self.remove_model_work(id.0, &mut out),
+                )))) => self.remove_model_agent(*id, changes, &mut out),
                 Change::Workload(WorkloadRecordChange::Put(workload))
                     if self.is_past_rollback(workload) =>
                 {
@@ -200,6 +211,31 @@ impl State {
         if changed.replaces != of_spec {
             let kept = BudgetOverride::of(changed.over(of_spec), of_spec);
             out.push(ModelChange::Budget(work, kept.map(Box::new)).into());
+        }
+    }
+
+    /// Passes a family's total and limits on to the fork that takes over its budget.
+    fn remove_model_agent(&self, id: AgentId, changes: &[Change], out: &mut Vec<Change>) {
+        self.remove_model_work(id.0, out);
+        let is_holder = |it: &AgentRecord| self.top_level_work(it.id.0) == id.0;
+        let Some(agent) = self.agents.agent(id).filter(|it| is_holder(it)) else {
+            return;
+        };
+        let is_removed = |fork: AgentId| {
+            let removal = AgentChange::Remove(RecordKey::Agent(fork));
+            changes.contains(&Change::Agent(AgentStateChange::Table(removal)))
+        };
+        let mut forks = self.agents.family_forks(agent.family());
+        let Some(heir) = forks.find(|fork| !is_removed(*fork)) else {
+            return;
+        };
+        if let Some(total) = self.work_total(id.0) {
+            out.push(ModelChange::WorkTotal(heir.0, Some(Box::new(*total))).into());
+        }
+        let budget = self.model_budget(id.0);
+        if budget != ModelBudget::default() {
+            let kept = BudgetOverride::of(budget, self.declared_model_budget(heir.0));
+            out.push(ModelChange::Budget(heir.0, kept.map(Box::new)).into());
         }
     }
 

@@ -80,8 +80,26 @@ impl State {
         self.model_budget(work) != self.spec_model_budget(work)
     }
 
-    /// A sub-agent shares its parent's spec, whose budget belongs to the top-level agent.
+    /// The agent whose limits a fork shares, unless the fork's own program declares other ones.
+    pub fn model_budget_holder(&self, work: Id) -> Option<Id> {
+        let fork = self.agents.agent(AgentId(work))?;
+        let holder = self.agents.budget_holder(fork)?.id.0;
+        let own = self.declared_model_budget(work);
+        let is_shared = own == ModelBudget::default() || own == self.declared_model_budget(holder);
+        is_shared.then_some(holder)
+    }
+
+    /// The budget in the work's spec, unless that is the one which a fork shares with its original.
     pub(super) fn spec_model_budget(&self, work: Id) -> ModelBudget {
+        let declared = self.declared_model_budget(work);
+        match declared != ModelBudget::default() && self.model_budget_holder(work).is_some() {
+            true => ModelBudget::default(),
+            false => declared,
+        }
+    }
+
+    /// A sub-agent shares its parent's spec, whose budget belongs to the top-level agent.
+    pub(super) fn declared_model_budget(&self, work: Id) -> ModelBudget {
         let attached = || match self.work_subject(work)? {
             Subject::Job(id) => Some(&self.job(id)?.spec().attached.0),
             Subject::Sandbox(id) => Some(&self.sandbox(id)?.spec.attached),

@@ -28,7 +28,9 @@ impl State {
     /// The scopes for which this agent is paused. Those of its ancestors pause the ancestors.
     fn agent_scopes(&self, agent: &AgentRecord) -> Vec<ModelScope> {
         let (id, agent_type) = (agent.id.0, self.root_type(agent));
-        scopes_of(&[id], &agent.namespace, self.account_of(id), agent_type)
+        let holder = self.agents.budget_holder(agent).map(|it| it.id.0);
+        let works = Vec::from_iter([id].into_iter().chain(holder));
+        scopes_of(&works, &agent.namespace, self.account_of(id), agent_type)
     }
 
     fn spent_model_limit(&self, agent: &AgentRecord) -> Option<String> {
@@ -51,9 +53,11 @@ impl State {
         caller: &ModelAttribution,
         spent: &ModelScope,
     ) -> Option<&AgentRecord> {
-        let lineage = caller.lineage.iter().rev();
-        lineage
-            .filter_map(|id| Some(&**self.agents.agent(AgentId(*id))?))
+        // The caller's lineage may end with the original of a fork, whose pause would not reach it.
+        let mut ids = caller.lineage.iter();
+        let nearest = ids.find_map(|id| self.agents.agent(AgentId(*id)))?;
+        let lineage = Vec::from_iter(self.agent_lineage(nearest));
+        (lineage.into_iter().rev())
             .find(|agent| !agent.is_ending() && self.agent_scopes(agent).contains(spent))
     }
 

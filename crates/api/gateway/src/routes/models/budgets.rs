@@ -35,9 +35,17 @@ fn view(state: &State, work: MeteredWork) -> ModelBudgetView {
     }
 }
 
+/// A fork's limits are those of the agent that holds its family's budget.
+fn find_holder(state: &State, request: &ApiRequest, id: &str) -> ApiResult<MeteredWork> {
+    let work = MeteredWork::find(state, request, id)?;
+    let holder = state.model_budget_holder(work.id);
+    let holder = holder.and_then(|id| MeteredWork::of(state, id));
+    Ok(holder.unwrap_or(work))
+}
+
 pub(super) async fn get(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let id = request.param("id")?;
-    let find = |s: &State| MeteredWork::find(s, request, id);
+    let find = |s: &State| find_holder(s, request, id);
     let work = app.control.read(find).await?;
     app.control.commit_model_usage().await;
     response::json(&app.control.read(|s| view(s, work)).await)
@@ -46,7 +54,7 @@ pub(super) async fn get(app: &App, request: &ApiRequest) -> ApiResult<Response<B
 pub(super) async fn set(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let id = request.param("id")?;
     let find = |s: &State| {
-        let work = MeteredWork::find(s, request, id)?;
+        let work = find_holder(s, request, id)?;
         work.check_change(s, request).map(|()| work)
     };
     let work = app.control.read(find).await?;

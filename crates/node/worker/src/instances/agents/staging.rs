@@ -7,7 +7,6 @@ use prism_agent_host::{RunConfig, SOCKET_NAME};
 use prism_driver::{DiskSource, StagedEnv, StagedInstance, Volume};
 use prism_lifecycle::SavedInstance;
 use prism_spec::{ImageRef, InstanceSpec, TASK_DIR};
-use prism_types::AgentId;
 use prism_types::agent::{DIRECTORY, SOCKET_DIR};
 
 use super::sandbox::AgentSandbox;
@@ -33,14 +32,8 @@ pub(crate) fn add_variables(spec: &InstanceSpec, env: &mut StagedEnv) {
         values.set("PRISM_AGENT_ENTRY", entry);
     }
     env.search_paths.set("PYTHONPATH", PYTHON_DIR);
-    env.defaults.set("PYTHONHASHSEED", hash_seed(agent.id));
-}
-
-/// Gives Python's sets the same order in each run. Replays depend on it, so it must not change.
-fn hash_seed(agent: AgentId) -> u32 {
-    agent.to_string().bytes().fold(0, |seed: u32, byte| {
-        seed.wrapping_mul(33).wrapping_add(u32::from(byte))
-    })
+    let seed = prism_spec::AgentIdentity::hash_seed(agent.id);
+    env.defaults.set("PYTHONHASHSEED", seed);
 }
 
 /// Waits for the leader for as long as it takes. The secrets must already be staged.

@@ -16,6 +16,8 @@ use sha2::{Digest, Sha256};
 
 use crate::error::RpcResult;
 
+/// The skill of a message that names none. The dot keeps it apart from the names of methods.
+pub(crate) const DEFAULT_SKILL: &str = "prism.message";
 const IDEMPOTENT_MESSAGES: &str = "urn:prism:a2a:extension:idempotent-messages:v1";
 const SKILL_SCHEMAS: &str = "urn:prism:a2a:extension:skill-schemas:v1";
 const SCHEME_NAME: &str = "token";
@@ -47,7 +49,11 @@ fn agent_card(of: &AgentTypeCard, url: String) -> RpcResult<AgentCard> {
     let mut skills = Vec::from_iter(methods.iter().map(|(id, method)| skill(of, id, method)));
     // A card needs a skill, and an actor declares its methods only when it first runs.
     if skills.is_empty() {
-        skills.push(skill(of, "message", &json!({"description": description})));
+        skills.push(skill(
+            of,
+            DEFAULT_SKILL,
+            &json!({"description": description}),
+        ));
     }
     let scheme = SecurityScheme::HttpAuth(HttpAuthSecurityScheme {
         scheme: "Bearer".to_owned(),

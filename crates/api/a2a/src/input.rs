@@ -5,6 +5,7 @@ use prism_api::agent::{A2aSettingsView, AgentTaskBody, AgentTaskView, Json};
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
+use crate::card::DEFAULT_SKILL;
 use crate::error::{RpcError, RpcResult};
 use crate::output::value_part;
 use crate::request::essence;
@@ -80,7 +81,7 @@ pub(crate) fn task_body(
     Ok(AgentTaskBody {
         key: message_key(message, skill),
         context: message.context_id.clone(),
-        method: skill.map(str::to_owned),
+        method: skill.filter(|it| *it != DEFAULT_SKILL).map(str::to_owned),
         body: Some(body),
         note: Some(format!("{}{}", form.prefix(), message.message_id)),
     })

@@ -75,8 +75,10 @@ impl TaskUpdates {
             None => FeedReader::new(self.client.open_feed(&self.task_id).await?),
         };
         let Some(event) = feed.next_event().await? else {
-            // The leader has changed or the token has ended. Opening the feed again tells which.
+            // A feed closes without a cause. Reading the task reports any cause that lasts.
             sleep(REOPEN_DELAY).await;
+            let view = self.client.get(&self.task_id).await?;
+            self.queue_view(&view);
             return Ok(());
         };
         self.feed = Some(feed);

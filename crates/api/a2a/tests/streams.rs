@@ -122,7 +122,7 @@ async fn a_change_of_leader_repeats_nothing() {
         text("b", 0, "one two"),
         completed("one two"),
     ]);
-    let events = subscribed([before, refusal(Reason::NotLeader), after]).await;
+    let events = subscribed([before, refusal(Reason::NotLeader), ok(working().1), after]).await;
     assert_eq!(
         events,
         ["task WORKING", "=first", "=one", "+ two", "+$", "COMPLETED"]

@@ -17,14 +17,13 @@ pub(crate) const HELD_SAVE_DELAY: Duration = Duration::from_secs(5);
 /// Whether a call must run to its end if the client disconnects. Otherwise the host would not know
 /// which steps are open and which directory version is committed.
 pub(crate) fn outlives_client(call: &AgentCall) -> bool {
-    !matches!(
-        call,
-        AgentCall::Start(_)
-            | AgentCall::Step(_)
-            | AgentCall::Wait(_)
-            | AgentCall::Stream(_)
-            | AgentCall::Query(_)
-    )
+    match call {
+        AgentCall::Step(step) => matches!(step.action, Some(Action::Fork(_))),
+        AgentCall::Start(_) | AgentCall::Wait(_) | AgentCall::Stream(_) | AgentCall::Query(_) => {
+            false
+        }
+        _ => true,
+    }
 }
 
 impl HostedRun {
@@ -65,6 +64,11 @@ impl HostedRun {
                     .await
                     .map(|(step, _)| AgentReply::Step(step)),
                 Some(Action::Command(_)) => self.command_step(step).await.map(AgentReply::Step),
+                Some(Action::Fork(_)) => {
+                    // The fork gets the committed directory, which must have the present files.
+                    self.save_with(AgentCall::Checkpoint).await?;
+                    self.long_poll(AgentCall::Step(step), |_| false).await
+                }
                 Some(_) => {
                     let wait = step.wait;
                     let repeat = move |step: &StepView| wait && !step.state.is_finished();

@@ -5,8 +5,8 @@ use prism_agents::{
     StepKind, Text,
 };
 use prism_api::agent::{
-    Action, ApprovalAction, BudgetBody, CallAction, ReplyAction, SendAction, SetAction, Span,
-    SpawnAction,
+    Action, ApprovalAction, BudgetBody, CallAction, ForkAction, ReplyAction, SendAction, SetAction,
+    Span, SpawnAction,
 };
 use prism_types::{Id, JobId, Millis, Name, Reason};
 
@@ -64,6 +64,11 @@ impl AgentService {
             }
             Action::Approval(request) => approval(store, request).await?,
             Action::Spawn(spawn) => StepAction::Spawn(Box::new(child(store, spawn).await?)),
+            Action::Fork(fork) => fork_action(fork)?,
+            Action::Adopt(adopt) => StepAction::Adopt {
+                fork: adopt.fork.parse()?,
+                state: adopt.state == Some(true),
+            },
             Action::Join(target) => StepAction::Join(target.agent.parse()?),
             Action::Cancel(target) => StepAction::Cancel(target.agent.parse()?),
             Action::Timer(timer) => StepAction::Timer {
@@ -161,6 +166,14 @@ async fn child(store: PayloadStore<'_>, spawn: &SpawnAction) -> Result<NewChild>
         budget: budget(spawn.budget.as_ref())?,
         input: store.store_optional(spawn.input.as_ref()).await?,
         methods: store.store_methods(spawn.methods.as_ref()).await?,
+    })
+}
+
+fn fork_action(fork: &ForkAction) -> Result<StepAction> {
+    let name = fork.name.parse::<Name>();
+    Ok(StepAction::Fork {
+        name: name.map_err(|why| invalid(format!("fork.name: {why}")))?,
+        budget: budget(fork.budget.as_ref())?,
     })
 }
 

@@ -25,7 +25,8 @@ use crate::{AgentService, CallContext, Result};
 
 const VERIFIED_MAX: usize = 4_096;
 
-type RunNamespaces = HashMap<(NodeId, AgentId, Option<InstanceId>), Name>;
+/// The namespace and family of each run's agent.
+type RunNamespaces = HashMap<(NodeId, AgentId, Option<InstanceId>), (Name, AgentId)>;
 
 /// Runs that are known to belong to a node. Reading the state for each call would wait for the
 /// commit in progress and miss the next batch.
@@ -56,7 +57,7 @@ impl AgentService {
             fence: request.fence,
             instance: Some(request.instance),
         };
-        let namespace = self.verify(node, caller).await?;
+        let (namespace, family) = self.verify(node, caller).await?;
         self.note_replayed(caller, &request).await;
         let committed = |s: &State| current_run(s, node, caller).map(|agent| agent.directory);
         if let Some(version) = directory {
@@ -85,7 +86,7 @@ impl AgentService {
             caller,
             namespace,
             token: None,
-            secrets: Some(secrets.clone()),
+            secrets: Some((family, secrets.clone())),
             has_older_host,
         };
         let call = request.call;
@@ -191,11 +192,11 @@ impl AgentService {
         }
     }
 
-    async fn verify(&self, node: NodeId, caller: Caller) -> Result<Name> {
+    async fn verify(&self, node: NodeId, caller: Caller) -> Result<(Name, AgentId)> {
         let key = (node, caller.agent, caller.instance);
         let known = self.verified.lock().get(&key).cloned();
-        if let Some(namespace) = known {
-            return Ok(namespace);
+        if let Some(known) = known {
+            return Ok(known);
         }
         let agent = self
             .control
@@ -205,8 +206,9 @@ impl AgentService {
         if verified.len() >= VERIFIED_MAX {
             verified.clear();
         }
-        verified.insert(key, agent.namespace.clone());
-        Ok(agent.namespace.clone())
+        let found = (agent.namespace.clone(), agent.family());
+        verified.insert(key, found.clone());
+        Ok(found)
     }
 }
 

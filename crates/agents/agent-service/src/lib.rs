@@ -9,12 +9,15 @@ mod background;
 mod blocked_saves;
 mod calls;
 mod files;
+mod fork_plans;
+mod fork_points;
 mod hosts;
 mod inline_budget;
 #[doc(hidden)]
 pub mod internals;
 mod job_steps;
 mod journal;
+mod later_turns;
 mod long_poll;
 mod methods;
 mod payloads;
@@ -27,14 +30,17 @@ mod sealing;
 mod service;
 mod stashes;
 mod step_options;
+mod tasks;
 mod tickets;
 mod turns;
 pub mod views;
 
 pub use actions::{CALL_TIMEOUT, budget};
+pub use fork_plans::ResentMessages;
 pub use job_steps::{JobAdmission, JobRequest};
 pub use payloads::PayloadStore;
 pub use service::{AgentService, CallContext};
+pub use tasks::{TaskDetail, TaskSnapshot};
 pub use turns::TurnSelector;
 
 type Result<T, E = prism_types::Rejection> = std::result::Result<T, E>;

@@ -18,7 +18,8 @@ use crate::{AgentService, Result};
 pub struct PayloadStore<'a> {
     pub(crate) service: &'a AgentService,
     pub(crate) namespace: &'a Name,
-    /// Set for a call of a hosted run. Its secrets are masked, and its agent's own values unmasked.
+    /// Set for a call of a hosted run. Its secrets are masked, and its own values unmasked. The ID
+    /// is the agent's [family](prism_agents::AgentRecord::family), because a fork inherits values.
     pub(crate) run: Option<(AgentId, &'a CallSecrets)>,
 }
 

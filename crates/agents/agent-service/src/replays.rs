@@ -53,6 +53,7 @@ pub(crate) fn features(state: &State, context: &CallContext) -> Vec<String> {
         ("replay", has_replay_format(state)),
         ("queries", has_replay_format(state)),
         ("turns", has_turn_format(state) && !context.has_older_host),
+        ("forks", has_turn_format(state) && !context.has_older_host),
     ];
     let supported = features
         .into_iter()

@@ -54,6 +54,7 @@ fn need_of(action: &Action) -> Option<(StepKind, AgentNeed<'_>)> {
         Action::Call(call) => (StepKind::Call, AgentNeed::Agent(&call.to)),
         Action::Join(join) => (StepKind::Join, AgentNeed::Agent(&join.agent)),
         Action::Spawn(spawn) => (StepKind::Spawn, AgentNeed::Spawn(&spawn.name)),
+        Action::Fork(fork) => (StepKind::Fork, AgentNeed::Spawn(&fork.name)),
         Action::Publish(to) => (StepKind::Publish, AgentNeed::Topic(&to.topic)),
         Action::Subscribe(to) => (StepKind::Subscribe, AgentNeed::Topic(&to.topic)),
         Action::Get(get) => (StepKind::Get, AgentNeed::Key(&get.key)),
@@ -68,6 +69,7 @@ fn need_of(action: &Action) -> Option<(StepKind, AgentNeed<'_>)> {
         | Action::Reply(_)
         | Action::Approval(_)
         | Action::Cancel(_)
+        | Action::Adopt(_)
         | Action::Timer(_) => return None,
     })
 }

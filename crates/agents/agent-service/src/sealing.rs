@@ -1,4 +1,5 @@
-//! Encrypts what masking removes from a value, so that only the agent that recorded it reads it back.
+//! Encrypts what masking removes from a value, so that only the agent that recorded it, and its
+//! forks, read it back.
 
 use std::collections::{BTreeMap, BTreeSet};
 

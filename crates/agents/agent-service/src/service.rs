@@ -39,8 +39,9 @@ pub struct CallContext {
     pub namespace: Name,
     /// The token of a call through the gateway.
     pub token: Option<TokenId>,
-    /// Set for a call through the run's host. Any other caller reads values masked.
-    pub(crate) secrets: Option<Arc<CallSecrets>>,
+    /// Set for a call through the run's host, with the ID that encrypts the agent's values. Any
+    /// other caller reads values masked.
+    pub(crate) secrets: Option<(AgentId, Arc<CallSecrets>)>,
     /// Whether that host predates data format 5.
     pub(crate) has_older_host: bool,
 }
@@ -86,7 +87,7 @@ impl AgentService {
     /// The storage for the values that a program records and reads.
     pub(crate) fn payloads_of<'a>(&'a self, context: &'a CallContext) -> PayloadStore<'a> {
         PayloadStore {
-            run: (context.secrets.as_deref()).map(|secrets| (context.caller.agent, secrets)),
+            run: (context.secrets.as_ref()).map(|(family, secrets)| (*family, &**secrets)),
             ..self.payloads(&context.namespace)
         }
     }

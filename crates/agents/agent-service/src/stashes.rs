@@ -48,14 +48,17 @@ impl AgentService {
         } else {
             let list = changes::encode(&body.changes.unwrap_or_default());
             new.request = Digest::of(store.masked(&list).as_str().as_bytes()).short();
-            let read = |s: &State| s.agents().stash(id, &new.fiber).cloned();
-            let old = self.control.read(read).await;
+            let read = |s: &State| {
+                let family = s.agents().agent(id).map_or(id, |agent| agent.family());
+                (family, s.agents().stash(id, &new.fiber).cloned())
+            };
+            let (family, old) = self.control.read(read).await;
             if let Some(old) = &old {
                 (new.state, new.changes) = (old.state.clone(), old.changes.clone());
             }
             // With any other number, the state machine answers a resend or refuses the stash.
             if new.number == old.map_or(0, |old| old.number) + 1 && list.as_str() != "[]" {
-                let added = store.add_changes(id, &mut new, list).await;
+                let added = store.add_changes(family, &mut new, list).await;
                 self.park_if_lost(id, "a stash", added).await?;
             }
         }
@@ -122,11 +125,16 @@ impl PayloadStore<'_> {
         folded.map_err(internal)?.map_err(internal)
     }
 
-    async fn add_changes(self, agent: AgentId, stash: &mut NewStash, mut list: Json) -> Result<()> {
+    async fn add_changes(
+        self,
+        family: AgentId,
+        stash: &mut NewStash,
+        mut list: Json,
+    ) -> Result<()> {
         // Rewritten values keep the secrets that they had, even if those were rotated since.
         let earlier = CallSecrets::default();
         let reader = PayloadStore {
-            run: Some((agent, &earlier)),
+            run: Some((family, &earlier)),
             ..self
         };
         let (state, pending) = (
@@ -157,7 +165,7 @@ impl PayloadStore<'_> {
             ..CallSecrets::default()
         };
         let writer = PayloadStore {
-            run: Some((agent, &secrets)),
+            run: Some((family, &secrets)),
             ..self
         };
         match writer.store(&list).await? {

@@ -11,7 +11,7 @@ use crate::service::{find, internal};
 use crate::{AgentService, PayloadStore, Result, views};
 
 /// The largest message and result that lists and archives hold.
-const VALUE_BYTES_MAX: u64 = 64 << 10;
+pub(crate) const VALUE_BYTES_MAX: u64 = 64 << 10;
 /// The largest result of a step that a turn shows.
 const STEP_BYTES_MAX: u64 = 16 << 10;
 
@@ -26,6 +26,8 @@ pub enum TurnSelector {
     Message(u64),
     /// The turns with a higher sequence number, for a feed. They may lack values and steps.
     Since(u64),
+    /// The turns with this number or a higher one, without those whose archive is lost.
+    From(u64),
 }
 
 /// How much of a turn a view holds.
@@ -43,7 +45,7 @@ impl TurnSelector {
     fn detail(self) -> TurnDetail {
         match self {
             Self::Since(_) => TurnDetail::Outline,
-            Self::Before(_) => TurnDetail::Bounded,
+            Self::Before(_) | Self::From(_) => TurnDetail::Bounded,
             Self::Number(_) | Self::Message(_) => TurnDetail::Whole,
         }
     }
@@ -51,6 +53,7 @@ impl TurnSelector {
     fn matches(self, number: u64, message: u64, sequence: u64) -> bool {
         match self {
             Self::Before(end) => number < end,
+            Self::From(first) => number >= first,
             Self::Number(only) => number == only,
             Self::Message(only) => message == only,
             Self::Since(start) => sequence > start,
@@ -60,6 +63,7 @@ impl TurnSelector {
     fn may_be_in(self, archive: &TurnArchive) -> bool {
         match self {
             Self::Before(end) => archive.first < end,
+            Self::From(first) => archive.last >= first,
             Self::Number(only) => (archive.first..=archive.last).contains(&only),
             Self::Message(only) => archive.last_message >= only,
             Self::Since(start) => archive.last_sequence > start,
@@ -79,15 +83,20 @@ impl AgentService {
             let turns = s.agents().turns(id);
             let turns = turns.filter(|it| selector.matches(it.number, it.message.id, it.sequence));
             let archives = s.agents().turn_archives(id);
+            let agent = find(s, id)?;
+            let oldest_point = s.agents().oldest_fork_point(id);
             Ok((
-                find(s, id)?.namespace.clone(),
+                agent.namespace.clone(),
+                // Only its own program can fork a sub-agent.
+                oldest_point.filter(|_| agent.parent.is_none()),
                 Vec::from_iter(turns.cloned()),
                 Vec::from_iter(archives.filter(|it| selector.may_be_in(it)).cloned()),
             ))
         };
-        let (namespace, recent, mut archives) = self.control.read(read).await?;
+        let (namespace, oldest_point, recent, mut archives) = self.control.read(read).await?;
         let detail = selector.detail();
         let is_single = detail == TurnDetail::Whole;
+        let skips_lost = matches!(selector, TurnSelector::Since(_) | TurnSelector::From(_));
         let limit = if is_single { 1 } else { limit };
         let mut found = Vec::new();
         for turn in recent.iter().rev().take(limit) {
@@ -100,15 +109,27 @@ impl AgentService {
             && let Some(archive) = archives.pop()
         {
             let turns = match self.read_turns(&namespace, &archive).await {
-                Err(error) if detail == TurnDetail::Outline && is_lost(&error) => continue,
+                Err(error) if skips_lost && is_lost(&error) => continue,
                 turns => turns?,
             };
-            found.extend(turns.into_iter().rev().filter(|it| {
+            // An archive has the whole results of tasks, which a list must not return.
+            let turns = turns.into_iter().map(|mut turn| {
+                let is_large = |it: &mut Json| it.as_str().len() as u64 > VALUE_BYTES_MAX;
+                turn.result.take_if(|it| !is_single && is_large(it));
+                turn
+            });
+            found.extend(turns.rev().filter(|it| {
                 let message = it.message.parse().unwrap_or_default();
                 selector.matches(it.number, message, it.sequence)
             }));
         }
         found.truncate(limit);
+        // An archived view outlives its fork point.
+        for turn in &mut found {
+            if oldest_point.is_none_or(|oldest| turn.number < oldest) {
+                (turn.forkable, turn.fork_obstacle) = (false, None);
+            }
+        }
         Ok(found)
     }
 
@@ -147,6 +168,7 @@ impl PayloadStore<'_> {
             };
             steps.push(views::step(step, result));
         }
+        let obstacle = turn.point.as_ref().map(|point| point.obstacle.as_ref());
         Ok(TurnView {
             number: turn.number,
             state: match turn.outcome {
@@ -156,7 +178,10 @@ impl PayloadStore<'_> {
             message: turn.message.id.to_string(),
             from: turn.message.from.as_ref().map(ToString::to_string),
             subject: turn.message.subject.as_deref().map(str::to_owned),
+            note: (turn.message.task.as_ref())
+                .and_then(|tag| Some(tag.note.as_deref()?.to_owned())),
             body: or_lost(self.load_optional(body).await)?,
+            body_masked: matches!(turn.message.body, prism_agents::Payload::Masked(_)),
             result: or_lost(self.load_optional(result).await)?,
             error: turn.outcome.as_ref().err().map(views::error),
             started: turn.started,
@@ -167,12 +192,14 @@ impl PayloadStore<'_> {
             cost: views::units(turn.usage.cost),
             step_count: turn.step_count,
             steps,
+            forkable: obstacle == Some(None),
+            fork_obstacle: obstacle.flatten().map(ToString::to_string),
         })
     }
 }
 
 /// One lost value must not hide an agent's other turns, or keep them in memory.
-fn or_lost(loaded: Result<Option<Json>>) -> Result<Option<Json>> {
+pub(crate) fn or_lost(loaded: Result<Option<Json>>) -> Result<Option<Json>> {
     match loaded {
         Err(error) if is_lost(&error) => Ok(None),
         other => other,

@@ -22,6 +22,8 @@ pub fn agent(state: &State, agent: &AgentRecord) -> AgentView {
         .last_node
         .filter(|_| agent.fence > 0)
         .and_then(|no| state.node_by_no(no));
+    let holder = state.agents().budget_holder(agent);
+    let payer = holder.map_or(agent, |holder| &**holder);
     AgentView {
         id: agent.id,
         name: agent.name.to_string(),
@@ -32,6 +34,7 @@ pub fn agent(state: &State, agent: &AgentRecord) -> AgentView {
             .parent
             .and(agent.name.parent())
             .map(|name| name.to_string()),
+        forked_from: fork_source(agent),
         agent_type: state.agents().type_of(agent).map(|of| of.name.to_string()),
         version: agent.membership.as_ref().map(|member| member.version),
         state: agent_state(agent),
@@ -64,21 +67,35 @@ pub fn agent(state: &State, agent: &AgentRecord) -> AgentView {
         upgrade_pending: agent.pending_upgrade().is_some(),
         mailbox: agent.counts.messages.into(),
         children: agent.counts.children.into(),
+        forks: 0,
         directory_bytes: Some(agent.directory_bytes()),
         warnings: Some(warnings(agent)),
         approvals: Vec::new(),
-        budget: budget(agent),
-        usage: AgentUsage {
-            cpu_ms: agent.usage.cpu_time.0,
-            wall_ms: agent.usage.wall_time.0,
-            tokens: agent.usage.tokens,
-            cost: units(agent.usage.cost),
-        },
+        budget: budget(payer),
+        usage: usage(payer),
+        budget_of: holder.map(|holder| holder.name.to_string()),
         labels: spec.map(|spec| spec.labels.clone()).unwrap_or_default(),
         created: agent.created,
         finished: agent.is_finished().then_some(agent.updated),
         input: None,
         result: None,
+    }
+}
+
+fn fork_source(agent: &AgentRecord) -> Option<api::ForkSource> {
+    agent.fork.as_ref().map(|origin| api::ForkSource {
+        agent: origin.name.to_string(),
+        id: origin.agent,
+        turn: origin.turn,
+    })
+}
+
+fn usage(agent: &AgentRecord) -> AgentUsage {
+    AgentUsage {
+        cpu_ms: agent.usage.cpu_time.0,
+        wall_ms: agent.usage.wall_time.0,
+        tokens: agent.usage.tokens,
+        cost: units(agent.usage.cost),
     }
 }
 

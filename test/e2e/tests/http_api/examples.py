@@ -11,9 +11,29 @@ node = session.get(api + "/nodes").json()["items"][0]["name"]
 paths = session.get(api + "/openapi.json").json()["paths"]
 
 
+def task_url(path, operation):
+    """Deploys a type that is served over A2A, and gives it a task that waits for an approval."""
+    calls = [{"name": "receive", "receive": {}, "turn": True}, {"name": "ask", "approval": {"prompt": "Pay?"}, "wait": False}]
+    spec = {"agent": "served", "command": ["sleep", "600"], "resources": {"cpu": "10m", "memory": "64Mi"}, "type": {"a2a": True}}
+    session.put(api + "/agent-types/served", json=spec).raise_for_status()
+    task = {"id": None}
+    if operation == "AgentTaskApprove":
+        task = session.post(api + "/agent-types/served/tasks", json={"key": "first"}).json()
+        agent = api + "/agents/" + task["agent"].replace("/", "%2F")
+        for _ in range(600):
+            if session.get(agent).json()["fence"]:
+                break
+            time.sleep(0.1)
+        for call in calls:
+            session.post(agent + "/step?fence=1", json=call).raise_for_status()
+    return api + path.removeprefix("/api/v1").format(name="served", id=task["id"])
+
+
 def agent_url(path, operation):
     """Brings an agent into the state that the operation's example needs."""
     url = api + path.removeprefix("/api/v1")
+    if operation.startswith(("AgentTask", "CallerToken")):
+        return task_url(path, operation)
     if "/agent-types/" in path:
         return url.format(name="chat")
     if operation in ("AgentPut", "AgentUpgrade") or "/agents/" not in path:
@@ -29,6 +49,12 @@ def agent_url(path, operation):
         session.post(agent + "/step" + fence, json={"name": "search"})
     if operation == "AgentWait":
         session.post(agent + "/finish" + fence, json={"name": "search", "result": 3})
+    if operation == "AgentFork":
+        session.post(agent + "/messages", json={"body": "hello"})
+        session.post(agent + "/step" + fence, json={"name": "receive", "receive": {}, "turn": True})
+        session.post(agent + "/stash" + fence, json={"number": 1, "state": {}, "turn": {}})
+    if operation == "AgentTurnCancel":
+        session.post(agent + "/messages", json={"body": "hello"})
     if operation == "AgentApprove":
         session.post(agent + "/step" + fence, json={"name": "ask", "approval": {"prompt": "Pay?"}, "wait": False}, headers=program)
         approval = session.get(agent).json()["approvals"][0]["id"]

@@ -52,6 +52,10 @@ pub enum Action {
     Set(SetAction),
     /// Waits for a shared key to change.
     Watch(WatchAction),
+    /// Forks the agent into a sub-agent.
+    Fork(super::ForkAction),
+    /// Takes over the files of such a fork.
+    Adopt(super::AdoptAction),
 }
 
 impl Action {
@@ -77,6 +81,8 @@ impl Action {
             Self::Get(_) => "get",
             Self::Set(_) => "set",
             Self::Watch(_) => "watch",
+            Self::Fork(_) => "fork",
+            Self::Adopt(_) => "adopt",
         }
     }
 

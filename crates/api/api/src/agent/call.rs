@@ -5,9 +5,9 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    CancelStepsBody, CompleteBody, EmptyBody, FailBody, FinishBody, Json, QueryBody, QueryReply,
-    StartBody, StartReply, StashBody, StashReply, StepBody, StepCall, StepView, StreamBody,
-    WaitBody,
+    Action, CancelStepsBody, CompleteBody, EmptyBody, FailBody, FinishBody, Json, QueryBody,
+    QueryReply, StartBody, StartReply, StashBody, StashReply, StepBody, StepCall, StepView,
+    StreamBody, WaitBody,
 };
 
 /// Bounds error messages, which can quote the request.
@@ -114,7 +114,9 @@ impl AgentCall {
     /// Whether the call uses the feature `turns`, whose fields older servers would ignore.
     pub fn uses_turns(&self) -> bool {
         match self {
-            Self::Step(step) => step.turn,
+            Self::Step(step) => {
+                step.turn || matches!(step.action, Some(Action::Fork(_) | Action::Adopt(_)))
+            }
             Self::Stash(stash) => stash.changes.is_some() || stash.turn.is_some(),
             _ => false,
         }

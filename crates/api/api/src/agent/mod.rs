@@ -8,6 +8,7 @@ mod call;
 pub mod changes;
 mod divergence;
 mod feed;
+mod fork;
 mod json;
 mod manage;
 mod mask;
@@ -18,6 +19,7 @@ mod query;
 mod span;
 mod step;
 mod stream;
+mod task;
 mod token;
 mod turn;
 mod types;
@@ -31,6 +33,9 @@ pub use action::{
 pub use call::{AgentCall, AgentReply, parse_body};
 pub use divergence::{DivergenceView, DivergentStep};
 pub use feed::FeedEvent;
+pub use fork::{
+    AdoptAction, AgentForked, ForkAction, ForkBody, ForkPlan, ForkSource, LaterTurn, TurnEffect,
+};
 pub use json::Json;
 pub use manage::{
     ApprovalAnswer, ApprovalDecision, ApprovalState, ApprovalView, CallBody, CallState, CallView,
@@ -48,6 +53,10 @@ pub use step::{
     FinishBody, FinishError, OnCrash, StepBody, StepCall, StepError, StepState, StepUsage, StepView,
 };
 pub use stream::{STREAM_STATE_HEADER, StreamState};
+pub use task::{
+    A2aSettingsView, AgentTaskAnswer, AgentTaskApproval, AgentTaskBody, AgentTaskPage,
+    AgentTaskState, AgentTaskView, AgentTypeCard, CallerTokenBody, CancelTurnBody, TurnCancelled,
+};
 pub use token::{AgentTokenBody, AgentTokenKind};
 pub use turn::{AgentBlocked, TurnError, TurnOutcome, TurnState, TurnView, turns_unsupported};
 pub use types::{

@@ -53,7 +53,7 @@ wire! {
         pub stashes: BTreeMap<String, StashView>,
         /// Steps that have not finished.
         pub open_steps: Vec<StepView>,
-        /// Optional parts of the API that the servers and the node support: `replay`, `queries` and `turns`.
+        /// Optional parts of the API that the servers and the node support: `replay`, `queries`, `turns` and `forks`.
         #[serde(default)]
         pub features: Vec<String>,
         /// Steps with a recorded outcome, in the order in which they finished.

@@ -131,6 +131,10 @@ wire! {
         pub set: Option<SetAction>,
         /// Waits for a shared key to change.
         pub watch: Option<WatchAction>,
+        /// Forks the agent into a sub-agent. Needs an open turn.
+        pub fork: Option<super::ForkAction>,
+        /// Takes over the files of such a fork when the turn completes.
+        pub adopt: Option<super::AdoptAction>,
     }
 
     /// The outcome of a local step. Give either `result` or `error`. All fields are committed
@@ -321,6 +325,8 @@ impl TryFrom<StepBody> for StepCall {
             body.get.map(Action::Get),
             body.set.map(Action::Set),
             body.watch.map(Action::Watch),
+            body.fork.map(Action::Fork),
+            body.adopt.map(Action::Adopt),
         ];
         let mut actions = actions.into_iter().flatten();
         let action = actions.next();

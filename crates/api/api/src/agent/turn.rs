@@ -9,7 +9,7 @@ words! {
     pub enum TurnState {
         /// The program returned a result.
         Completed = "COMPLETED",
-        /// The program reported an error, or an operator skipped the turn.
+        /// The program reported an error, or the turn was skipped. A cancelled turn has the error code `cancelled`.
         Failed = "FAILED",
     }
 }
@@ -48,6 +48,12 @@ wire! {
         /// Content of the message. Absent if it is too large to show.
         #[serde(default, deserialize_with = "super::json::present", skip_serializing_if = "Option::is_none")]
         pub body: Option<Json>,
+        /// Whether `body` has asterisks in place of a secret.
+        #[serde(default)]
+        pub body_masked: bool,
+        /// The note of the caller's task that this turn served.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub note: Option<String>,
         /// Result of a completed turn. Absent if it is too large to show.
         #[serde(default, deserialize_with = "super::json::present", skip_serializing_if = "Option::is_none")]
         pub result: Option<Json>,
@@ -69,6 +75,12 @@ wire! {
         pub step_count: u32,
         /// The last 50 of those steps, without large results.
         pub steps: Vec<StepView>,
+        /// Whether a fork can start after this turn.
+        #[serde(default)]
+        pub forkable: bool,
+        /// Why no fork can start after this turn, although its state and files are kept.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub fork_obstacle: Option<String>,
     }
 
     /// Why an agent serves no messages until an operator resumes it. They stay queued.
@@ -84,6 +96,6 @@ wire! {
 
 /// The error of a cluster whose data format has no turns.
 pub fn turns_unsupported() -> Rejection {
-    let message = "`turn` and `changes` need data format 5; finish upgrading the servers";
+    let message = "`turn`, `changes` and forks need data format 5; finish upgrading the servers";
     Rejection::new(Reason::Unsupported, message)
 }

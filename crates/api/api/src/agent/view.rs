@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use prism_types::{AgentId, InstanceId, Labels, NodeId, TimeMs, TokenId};
 
-use super::{ApprovalView, DivergenceView, Json, Span, StashView};
+use super::{ApprovalView, DivergenceView, ForkSource, Json, Span, StashView};
 use crate::FileType;
 
 words! {
@@ -58,6 +58,8 @@ wire! {
         pub owner_token: Option<TokenId>,
         /// Name of the parent agent.
         pub parent: Option<String>,
+        /// The agent and turn that this agent was forked from.
+        pub forked_from: Option<ForkSource>,
         /// The type of a top-level agent named `TYPE/KEY`.
         pub agent_type: Option<String>,
         /// The version of that type whose program the agent has.
@@ -106,6 +108,9 @@ wire! {
         pub mailbox: u64,
         /// Number of direct sub-agents.
         pub children: u64,
+        /// Number of direct forks, without those that the program created. It is 0 in lists.
+        #[serde(default)]
+        pub forks: u64,
         /// Size of the saved files, rounded up to 64 KiB. It counts against the disk quota.
         pub directory_bytes: Option<u64>,
         /// The newest warnings about unsaved files and steps added to old turns. An upgrade clears them. Also warns of a journal or state near its limit.
@@ -116,6 +121,8 @@ wire! {
         pub budget: BudgetView,
         /// Usage of the agent and everything that it has started.
         pub usage: AgentUsage,
+        /// For a fork that shares a budget, the agent that `budget` and `usage` belong to.
+        pub budget_of: Option<String>,
         /// Key-value labels.
         pub labels: Labels,
         /// Creation time.

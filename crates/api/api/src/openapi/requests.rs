@@ -163,8 +163,13 @@ fn agent_example(op: Op) -> Value {
         }
         Op::AgentPut => json!({"agent": "nap", "command": ["sleep", "600"]}),
         Op::AgentUpgrade => json!({"agent": "nap", "command": ["sleep", "900"]}),
+        Op::AgentFork => json!({"name": "retry", "at": 1, "message": {"body": "Try another way"}}),
         Op::AgentTypePut => json!({"agent": "chat", "command": ["sleep", "600"]}),
         Op::AgentTypeRollback => json!({"version": 1}),
+        Op::AgentTaskCreate => json!({"key": "order-17", "context": "ada", "body": "Hello"}),
+        Op::AgentTaskApprove => json!({"key": "order-17-yes", "approve": true}),
+        Op::CallerTokenCreate => json!({"caller": "acme", "expires_in": "90d"}),
+        Op::AgentTurnCancel => json!({"message": "1"}),
         Op::AgentResume => json!({"budget": {"cost": 20}}),
         Op::AgentSend | Op::TopicPublish => json!({"body": {"focus": "tides"}}),
         Op::AgentCallCreate => json!({"method": "review", "body": {"draft": 2}}),

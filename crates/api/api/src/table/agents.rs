@@ -3,7 +3,8 @@
 use prism_types::{Noun, Verb};
 
 use crate::agent::{
-    AgentApplied, AgentStateView, AgentTokenBody, AgentView, ResumeBody, StepView, TurnView,
+    AgentApplied, AgentForked, AgentStateView, AgentTokenBody, AgentView, ForkBody, ForkPlan,
+    ResumeBody, StepView, TurnView,
 };
 use crate::route::{ParamKind, Payload};
 use crate::row::{
@@ -35,6 +36,7 @@ declare_routes! {
                 ParamKind::Text,
                 "Only the direct sub-agents of this agent",
             ),
+            param("forked_from", ParamKind::Text, "Only the direct forks of this agent"),
             param(
                 "state",
                 ParamKind::Choices(&[
@@ -91,6 +93,20 @@ declare_routes! {
         .takes(Payload::Spec("agent"))
         .large()
         .needs_disk();
+
+    /// Start a new agent with the state and files that an agent had after a turn
+    AgentFork(ForkBody) -> AgentForked = post("/api/v1/agents/{name}/fork", Noun::Agents)
+        .verb(Verb::Create)
+        .query(&[FIT, WITHIN])
+        .large()
+        .needs_disk();
+
+    /// List the messages and effects that a fork with `resend` would repeat
+    AgentForkPlan() -> ForkPlan = get("/api/v1/agents/{name}/fork", Noun::Agents)
+        .query(&[
+            WITHIN,
+            param("at", ParamKind::Integer(u64::MAX), "The fork starts after this turn. Default: the last finished turn"),
+        ]);
 
     /// Create a token that is valid only for this agent
     AgentTokenCreate(AgentTokenBody) -> TokenCreated =

@@ -19,6 +19,13 @@ pub async fn lifecycle() -> Vec<Op> {
     a.check(Op::AgentTokenCreate, "a", r#"{"kind": "client"}"#)
         .await;
     a.check(Op::AgentTokenRevoke, "a", "").await;
+    a.check(Op::AgentSend, "a", r#"{"body": 1}"#).await;
+    let receive = r#"{"name": "r", "receive": {}, "turn": true}"#;
+    a.check(Op::AgentStep, RUN, receive).await;
+    let end = r#"{"number": 1, "state": 1, "turn": {}}"#;
+    a.check(Op::AgentStash, RUN, end).await;
+    let fork = r#"{"name": "b", "message": {"body": "hunter2"}}"#;
+    a.check(Op::AgentFork, "a", fork).await;
     a.check(Op::AgentPause, "a", "").await;
     a.check(Op::AgentResume, "a", "").await;
     let spec =
@@ -54,6 +61,37 @@ pub async fn messages() -> Vec<Op> {
     a.check(Op::SharedKeyPut, "k", r#"{"value": "hunter2"}"#)
         .await;
     a.check(Op::SharedKeyDelete, "k", "").await;
+    a.finish().await
+}
+
+pub async fn tasks() -> Vec<Op> {
+    let a = Auditor::start().await;
+    let spec = r#"{"agent": "chat", "command": ["x"], "type": {"a2a": true}}"#;
+    a.check(Op::AgentTypePut, "chat", spec).await;
+    a.check(Op::CallerTokenCreate, "chat", r#"{"caller": "acme"}"#)
+        .await;
+    a.check(Op::CallerTokenRevoke, "chat", "").await;
+    let mut tasks = Vec::new();
+    for key in ["first", "second"] {
+        let body = format!(r#"{{"key": "{key}", "context": "c", "body": "hunter2"}}"#);
+        tasks.push(a.check(Op::AgentTaskCreate, "chat", &body).await.json());
+    }
+    let target = |at: usize| format!("chat {}", tasks[at]["id"].as_str().unwrap());
+    a.check(Op::AgentTaskCancel, &target(1), "").await;
+    let agent = tasks[0]["agent"].as_str().unwrap().replace('/', "%2F");
+    let has_run = |s: &prism_state::State| s.agents().resident().any(|it| it.run.is_some());
+    let has_started = |control: prism_control::Control| async move { control.read(has_run).await };
+    a.server.wait_until(has_started).await;
+    for step in [
+        r#"{"name": "receive", "receive": {}, "turn": true}"#,
+        r#"{"name": "ask", "approval": {"prompt": "Pay?"}, "wait": false}"#,
+    ] {
+        a.check(Op::AgentStep, &format!("{agent}?fence=1"), step)
+            .await;
+    }
+    let answer = r#"{"key": "answer", "approve": false}"#;
+    a.check(Op::AgentTaskApprove, &target(0), answer).await;
+    a.check(Op::AgentTurnCancel, &agent, "").await;
     a.finish().await
 }
 

@@ -99,6 +99,8 @@ impl SecretMask {
             | Action::Cancel(_)
             | Action::Timer(_)
             | Action::Get(_)
+            | Action::Fork(_)
+            | Action::Adopt(_)
             | Action::Watch(_) => None,
         };
         if let Some(value) = value {

@@ -1,6 +1,7 @@
 //! Filters and pages the list of agents, starting from the narrowest index.
 
 use std::ops::Bound;
+use std::sync::Arc;
 
 use axum::body::Body;
 use axum::http::Response;
@@ -10,7 +11,7 @@ use prism_state::{OwnedAgents, ScanOrder, State};
 use prism_types::AgentId;
 
 use super::scan::{self, AgentCandidates, AgentSelection};
-use super::{attention, resolve};
+use super::{attention, forks, resolve};
 use crate::app::App;
 use crate::handler::api_error::ApiResult;
 use crate::handler::api_request::ApiRequest;
@@ -23,6 +24,8 @@ struct AgentQuery<'a> {
     filter: list::Filter,
     order: ScanOrder,
     parent: Option<AgentId>,
+    /// The agent whose forks are listed.
+    original: Option<Arc<AgentRecord>>,
     /// In lower case, and empty if there is no search.
     search: String,
     searched_id: Option<AgentId>,
@@ -36,6 +39,10 @@ pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<
         Some(text) => Some(resolve(app, request, text).await?.id),
         None => None,
     };
+    let original = match request.query.text("forked_from") {
+        Some(text) => Some(resolve(app, request, text).await?),
+        None => None,
+    };
     let search = request.query.text("search").unwrap_or_default();
     let search = search.trim().to_lowercase();
     let query = AgentQuery {
@@ -44,6 +51,7 @@ pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<
         filter,
         order: list::order(request),
         parent,
+        original,
         searched_id: search.parse().ok(),
         search,
     };
@@ -106,6 +114,25 @@ impl AgentQuery<'_> {
             ScanOrder::Descending => Box::new(children((Bound::Unbounded, cursor)).rev()),
         }
     }
+
+    /// All forks of the original's family, whose size is bounded.
+    fn family<'s>(
+        &self,
+        state: &'s State,
+        original: &AgentRecord,
+        after: Option<AgentId>,
+    ) -> AgentCandidates<'s> {
+        let mut ids = Vec::from_iter(state.agents().family_forks(original.family()));
+        ids.sort_unstable();
+        match self.order {
+            ScanOrder::Ascending => ids.retain(|id| Some(*id) > after),
+            ScanOrder::Descending => {
+                ids.retain(|id| after.is_none_or(|after| *id < after));
+                ids.reverse();
+            }
+        }
+        Box::new(ids.into_iter().map(|id| (id, None)))
+    }
 }
 
 impl AgentSelection for AgentQuery<'_> {
@@ -114,6 +141,8 @@ impl AgentSelection for AgentQuery<'_> {
     fn candidates<'s>(&'s self, state: &'s State, after: Option<AgentId>) -> AgentCandidates<'s> {
         if let Some(parent) = self.parent {
             self.children(state, parent, after)
+        } else if let Some(original) = &self.original {
+            self.family(state, original, after)
         } else if self.is_owner_narrower(state) {
             let wanted = |group: &OwnedAgents| self.matches_group(state, group);
             scan::with_names(state.agents_by_owner(after, self.order, &wanted))
@@ -132,6 +161,7 @@ impl AgentSelection for AgentQuery<'_> {
 
     fn item(&self, state: &State, agent: &AgentRecord) -> Option<AgentView> {
         let is_listed = self.may_match(agent.id, &agent.name)
+            && (self.original.as_ref()).is_none_or(|it| forks::is_fork_of(agent, it.id))
             && self.matches_class(state, &agent.class())
             && self.filter.matches_owner(state, agent.id.0);
         is_listed.then(|| attention::view(self.app, state, agent))

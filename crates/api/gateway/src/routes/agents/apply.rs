@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::http::Response;
-use prism_agents::{AgentCommand, CommandReply, Payload};
+use prism_agents::{AgentCommand, AgentRecord, CommandReply, Payload};
 use prism_api::agent::{AgentApplied, Json};
 use prism_spec::{AgentSpec, ImageRef, IsolationSpec, WorkloadSpec, parse_agent_request};
 use prism_state::{AccessNeeds, AgentStateCommand, Command, Proposal, State};
@@ -79,18 +79,7 @@ pub(crate) async fn upgrade(app: &App, request: &ApiRequest) -> ApiResult<Respon
     if stored_reply(app, request).await?.is_none() {
         let spec = parse(app, request, agent.name.as_str(), Some(&agent.namespace)).await?;
         check_owner(app, request, &agent, true).await?;
-        if let Some(new) = input(&spec)? {
-            let old = app
-                .agents()
-                .payloads(&agent.namespace)
-                .load_optional(agent.input.as_deref())
-                .await?;
-            if new.canonical() != old.unwrap_or_default().canonical() {
-                let message =
-                    "an upgrade cannot change `input`; remove the field, or create a new agent";
-                return Err(ApiError::invalid(message).detail("field", "input"));
-            }
-        }
+        check_same_input(app, &agent, &spec, "an upgrade").await?;
         let digest = spec.request_digest();
         let spec = pin(app, request, spec).await?;
         let methods = store_methods(app, &spec).await?;
@@ -108,6 +97,26 @@ pub(crate) async fn upgrade(app: &App, request: &ApiRequest) -> ApiResult<Respon
     response::json(&read::view(app, agent.id).await?)
 }
 
+/// Refuses a spec with another input than the agent's, on which its journal depends.
+pub(super) async fn check_same_input(
+    app: &App,
+    agent: &AgentRecord,
+    spec: &AgentSpec,
+    action: &str,
+) -> ApiResult<()> {
+    let Some(new) = input(spec)? else {
+        return Ok(());
+    };
+    let store = app.agents().payloads(&agent.namespace);
+    let old = store.load_optional(agent.input.as_deref()).await?;
+    if new.canonical() == old.unwrap_or_default().canonical() {
+        return Ok(());
+    }
+    let message =
+        format!("{action} cannot change `input`; remove the field, or create a new agent");
+    Err(ApiError::invalid(message).detail("field", "input"))
+}
+
 /// Parses the spec and resolves its namespace. `existing` is the namespace of the agent being upgraded.
 pub(super) async fn parse(
     app: &App,
@@ -115,7 +124,17 @@ pub(super) async fn parse(
     name: &str,
     existing: Option<&Name>,
 ) -> ApiResult<AgentSpec> {
-    let body = request.body.clone();
+    parse_spec(app, request, request.body.clone(), name, existing).await
+}
+
+/// Like [`parse`], for a spec that is only a part of the request.
+pub(super) async fn parse_spec(
+    app: &App,
+    request: &ApiRequest,
+    body: bytes::Bytes,
+    name: &str,
+    existing: Option<&Name>,
+) -> ApiResult<AgentSpec> {
     let mut spec = if body.len() <= submit::INLINE_PARSE_BYTES_MAX {
         parse_agent_request(&body)?
     } else {
@@ -131,7 +150,7 @@ pub(super) async fn parse(
     }
     if spec.name.as_str() != name {
         let message = format!(
-            "the body specifies agent {}, but the path specifies another",
+            "the spec is for agent {}, but the request names another; use the same name in both",
             spec.name
         );
         return Err(ApiError::invalid(message).detail("field", "agent"));

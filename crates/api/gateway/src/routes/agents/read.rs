@@ -44,9 +44,13 @@ pub(super) async fn view(app: &App, id: AgentId) -> ApiResult<AgentView> {
         let unplaced = s
             .agent_placement(agent)
             .filter(|run| run.node.is_none() && agent.state() == AgentState::Pending);
+        let view = AgentView {
+            forks: super::forks::count_direct(s, agent),
+            ..attention::view(app, s, agent)
+        };
         Some((
             agent.clone(),
-            attention::view(app, s, agent),
+            view,
             Vec::from_iter(approvals.take(APPROVALS_SHOWN).cloned()),
             unplaced.map(|run| run.id),
         ))

@@ -2,6 +2,8 @@
 //!
 //! The scripts in `agents/shell` are read at run time, so editing one needs no rebuild.
 
+mod forks;
+mod a2a_calls;
 mod python;
 mod replay;
 mod sdks;

@@ -19,6 +19,8 @@ export interface Message<Body = unknown> {
   body: Body;
   /** Present if the sender waits for `reply`. */
   call?: string;
+  /** Present if an A2A caller waits for the result of the turn. */
+  task?: true;
 }
 
 /** Puts a message in an agent's mailbox and returns its ID. */

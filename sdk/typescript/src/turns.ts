@@ -149,11 +149,11 @@ export class TurnLoop {
   }
 }
 
-function resultFor({ call }: Message, result: unknown): Json {
+function resultFor({ call, task }: Message, result: unknown): Json {
   try {
     return plain(result, "result");
   } catch (error) {
-    if (call) throw error;
+    if (call || task) throw error;
     // Nobody waits for it.
     return null;
   }

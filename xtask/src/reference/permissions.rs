@@ -13,12 +13,13 @@ const RIGHTS: &str = "crates/core/types/src/rights.rs";
 const PERMISSIONS: &str = "crates/api/gateway/tests/matrix/permissions.txt";
 
 /// Each section's title, and the word that selects its rows of [`PERMISSIONS`].
-const SECTIONS: [(&str, &str); 5] = [
+const SECTIONS: [(&str, &str); 6] = [
     ("Routes that need no token", "anyone"),
     ("Routes that need an operator", "operator"),
     ("Routes that need an administrator", "admin"),
     ("Routes for an agent's client token", "client"),
     ("Routes for an agent's program token", "program"),
+    ("Routes for a type's caller token", "caller"),
 ];
 
 /// Returns the page.

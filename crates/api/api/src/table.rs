@@ -9,6 +9,7 @@ use crate::route::{Op, Route};
 mod access;
 mod agent_messages;
 mod agent_program;
+mod agent_tasks;
 mod agent_types;
 mod agents;
 mod apps;
@@ -71,6 +72,7 @@ parts! {
     agent_messages,
     agent_program,
     agent_types,
+    agent_tasks,
     running_work,
     access,
     usage,

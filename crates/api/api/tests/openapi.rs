@@ -119,6 +119,7 @@ fn only_health_metrics_the_document_logins_and_push_webhooks_are_open() {
                 Op::OpenApiVersioned
                     | Op::StackPush
                     | Op::AppPush
+                    | Op::AgentTypeCardGet
                     | Op::LoginOptionsGet
                     | Op::OidcLoginStart
                     | Op::OidcLoginFinish

@@ -119,6 +119,7 @@ fn routes_have_the_expected_permissions() {
             "OpenApiVersioned",
             "StackPush",
             "AppPush",
+            "AgentTypeCardGet",
             "LoginOptionsGet",
             "OidcLoginStart",
             "OidcLoginFinish",

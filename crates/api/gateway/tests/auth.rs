@@ -23,6 +23,9 @@ async fn a_server_without_tokens_rejects_requests_with_a_setup_hint() {
             {
                 drop(response.error(401))
             }
+            Access::Open if route.op == prism_api::Op::AgentTypeCardGet => {
+                drop(response.error(404))
+            }
             Access::Open if route.is_mutating() => drop(response.error(400)),
             Access::Open => assert!(response.status < 300, "{}", route.path),
             Access::Token(_) => {

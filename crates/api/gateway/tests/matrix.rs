@@ -228,7 +228,7 @@ async fn authorisation_matches_the_route_table_for_every_role_and_namespace() {
             let response = w.server.send(request(route, "x")).await;
             assert_eq!(
                 response.status < 300,
-                !route.is_mutating(),
+                !route.is_mutating() && route.op != Op::AgentTypeCardGet,
                 "{}",
                 route.path
             );

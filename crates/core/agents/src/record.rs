@@ -53,6 +53,9 @@ pub struct MessageRecord {
     /// The call to reply to.
     #[serde(rename = "c", default, skip_serializing_if = "is_default")]
     pub call: Option<Id>,
+    /// Makes the message a caller's task. Needs data format 5.
+    #[serde(rename = "k", default, skip_serializing_if = "is_default")]
+    pub task: Option<Box<crate::TaskTag>>,
 }
 
 /// A repeating timer.
@@ -81,14 +84,15 @@ pub struct Subscription {
     pub topic: Text,
 }
 
-/// A call from outside, or the outcome of an approval. Both outlive the agent's stashes.
+/// A call from outside, the outcome of an approval, or a message that ended without a turn. All outlive
+/// the agent's stashes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RequestRecord {
     /// The agent.
     pub agent: AgentId,
     /// The id of the call or approval.
     pub id: Id,
-    /// Absent for an approval.
+    /// Present only for a call.
     pub method: Option<Text>,
     /// The call's id in the mailbox.
     pub message: u64,
@@ -96,6 +100,9 @@ pub struct RequestRecord {
     pub outcome: Option<Result<StepResult, StepError>>,
     /// The deadline of an open call; otherwise when the record is deleted.
     pub due: TimeMs,
+    /// Identifies the task, or the caller's request that answered the approval. Needs data format 5.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub task: Option<Box<crate::TaskTag>>,
 }
 
 /// A key that a namespace's agents share.

@@ -126,6 +126,9 @@ impl StepResult {
                 if let Some(call) = message.call {
                     object["call"] = json!(call);
                 }
+                if message.task.is_some() {
+                    object["task"] = json!(true);
+                }
                 with_payload(object, "body")
             }
             Self::Key(key) => with_payload(json!({"ok": key.ok, "version": key.version}), "value"),

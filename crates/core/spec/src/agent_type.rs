@@ -1,6 +1,6 @@
 //! The settings that make an agent spec a type.
 
-use prism_types::agent::UpgradePolicy;
+use prism_types::agent::{TypeListing, UpgradePolicy};
 use prism_types::{MissedPolicy, OverlapPolicy};
 use serde_json::{Value, json};
 
@@ -17,6 +17,8 @@ pub struct AgentTypeSpec {
     pub schedule: Option<ScheduleSpec>,
     /// The recipient of that message: a key, `*` for all agents, or `None` for a new agent.
     pub schedule_key: Option<String>,
+    /// The description, and whether the type is served over A2A.
+    pub listing: TypeListing,
 }
 
 impl Default for AgentTypeSpec {
@@ -26,6 +28,7 @@ impl Default for AgentTypeSpec {
             max_failure_percent: 10,
             schedule: None,
             schedule_key: None,
+            listing: TypeListing::default(),
         }
     }
 }
@@ -49,6 +52,12 @@ impl AgentTypeSpec {
             if let Some(key) = &self.schedule_key {
                 fields["schedule"]["key"] = json!(key);
             }
+        }
+        if let Some(description) = &self.listing.description {
+            fields["description"] = json!(description);
+        }
+        if let Some(a2a) = &self.listing.a2a {
+            fields["a2a"] = json!({"raw": a2a.raw, "files": a2a.files});
         }
         fields
     }

@@ -10,6 +10,8 @@ fn parse(text: &str) -> Result<AgentSpec, SpecError> {
 fn a_request_parses_back_to_its_spec() {
     for fields in [
         "command: [run]",
+        "command: [run]\ntype: {a2a: true, description: Answers questions}",
+        "command: [run]\ntype: {a2a: {raw: true, files: [image/*, application/pdf]}}",
         "command: [run]\nignore: ['*.log', '!keep.log']",
         "command: [run]\nisolation: microvm\nkeep_warm: 0s",
         "image: python\nkind: microvm\nidle_after: 1s\nkeep_warm: 1h",
@@ -77,4 +79,12 @@ fn an_error_names_its_field() {
             field
         );
     }
+}
+
+#[test]
+fn a2a_is_off_when_false_and_refuses_a_malformed_media_type() {
+    let with = |a2a: &str| parse(&format!("agent: a\ncommand: x\ntype: {{a2a: {a2a}}}"));
+    assert_eq!(with("false").unwrap().as_type.unwrap().listing.a2a, None);
+    let error = with("{files: [pdf]}").unwrap_err().to_string();
+    assert!(error.contains("type.a2a.files[0]"), "{error}");
 }

@@ -92,6 +92,7 @@ impl LegacyRecord for TokenRecord {
             user: None,
             agent: None,
             browser: None,
+            caller: None,
             plain: false,
         })
     }

@@ -56,7 +56,7 @@ pub use access::namespace::{NamespaceRecord, Quota, QuotaHeadroom, Usage};
 pub use access::needs::{AccessNeeds, missing_right};
 pub use access::owner::OwnerRecord;
 pub use access::permissions::TokenPermissions;
-pub use access::record::{BrowserGrant, JoinTokenRecord, Role, TokenRecord};
+pub use access::record::{BrowserGrant, CallerGrant, JoinTokenRecord, Role, TokenRecord};
 pub use access::secret::{SecretRecord, VaultSource};
 pub use access::users::command::UserCommand;
 pub use access::users::provider::{GroupGrant, IdentityProviderRecord, ProviderOptions};

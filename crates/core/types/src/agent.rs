@@ -3,6 +3,7 @@
 mod budget;
 mod changes;
 mod label;
+mod listing;
 mod name;
 mod policy;
 mod spans;
@@ -10,6 +11,7 @@ mod spans;
 pub use budget::{Budget, Usage};
 pub use changes::{LayerEntry, LayerListing};
 pub use label::{StepLabel, StepRole};
+pub use listing::{A2aSettings, TypeListing};
 pub use name::AgentName;
 pub use policy::UpgradePolicy;
 pub use spans::{StepAttempt, root_span};

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from .actors import Method
 
 # Journals hold this name.
-_FIBER = "calls"
+TURN_FIBER = "calls"
 
 
 class Turn(NamedTuple):
@@ -46,8 +46,12 @@ def current_turn() -> Turn:
 
 
 @Action
-def _begin_turn() -> Plan[Message]:
-    plan = receive._plan()
+def _begin_turn() -> Plan[tuple[Message, bool]]:
+    """Take the next message, and return whether it is the task of an A2A caller."""
+    plain = receive._plan()
+    plan = Plan(
+        plain.kind, plain.fields, lambda result: (plain.decode(result), "task" in result), **plain.options
+    )
     if current().session.has_turns:
         plan.options["turn"] = True
     return plan
@@ -60,7 +64,7 @@ class TurnLoop:
         parent = current()
         self._actor, self._methods = actor, methods
         self._handler = next((exposed for exposed in methods.values() if exposed.takes_messages), None)
-        self._scope: Scope = parent.child(parent.claim(_FIBER))
+        self._scope: Scope = parent.child(parent.claim(TURN_FIBER))
         saved = parent.session.started["stashes"].get(self._scope.path) or {"number": 0, "state": {}}
         self._scope.stash = self._scope.generation = saved["number"]
         session = parent.session
@@ -81,14 +85,14 @@ class TurnLoop:
                     handler = functools.partial(call_on_copy, self._actor, exposed.function)
                     queries_of(scope.session).register(name, exposed.signature, handler)
             while True:
-                await self._turn(await _begin_turn.aio())
+                await self._turn(*await _begin_turn.aio())
 
-    async def _turn(self, message: Message) -> None:
+    async def _turn(self, message: Message, is_task: bool) -> None:
         exposed = self._methods.get(message.subject or "", self._handler)
         self._scope.session.turn_listeners = [] if exposed and exposed.takes_messages else None
         self._scope.session.carried_calls = self._carried if self._handler else None
         try:
-            outcome = {"result": await self._call(exposed, message)}
+            outcome = {"result": await self._call(exposed, message, is_task)}
         except Exception as error:
             outcome = _failure(self._refusal() or error)
             self._carried.note_failure(error)
@@ -109,7 +113,7 @@ class TurnLoop:
         """Return whether a failure rolls the turn back. A refused replay has only some of its changes."""
         return self._scope.session.turn_listeners is not None or self._refusal() is not None
 
-    async def _call(self, exposed: Method[Any, Any] | None, message: Message) -> Any:
+    async def _call(self, exposed: Method[Any, Any] | None, message: Message, is_task: bool) -> Any:
         """Return the result in the form that the sender decodes."""
         if exposed is None:
             raise LookupError(f"no method {message.subject!r}; use one of: {', '.join(self._methods)}")
@@ -127,17 +131,22 @@ class TurnLoop:
             result = await self._invoke(exposed, message)
             if scope.session.attribute_edits:
                 scope.session.attribute_edits.check()
+            if scope.session.adopts_state and (changed := self._attributes.changed()):
+                raise UsageError(
+                    f"this turn changed self.{changed[0]}, which prism.adopt would overwrite; "
+                    "change it in the fork, or pass state=False"
+                )
         finally:
             if self._edits and self._edits.refusal:
                 self._edits.refusal.end_turn()
-            scope.session.attribute_edits = None
+            scope.session.attribute_edits, scope.session.adopts_state = None, False
             scope.turn, scope.step_defaults, scope.enters_pools = None, defaults, False
         if message.call and message.sender:
             return exposed.signature.encode("return", result)
         try:
             return untagged(result)
         except (TypeError, ValueError):
-            if message.call:
+            if message.call or is_task:
                 raise
             return None  # Nobody waits for it.
 

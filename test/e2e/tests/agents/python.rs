@@ -67,6 +67,11 @@ fn turns_survive_failures_and_deploys() {
 }
 
 #[test]
+fn a_cancelled_turn_stops_its_step_and_the_actor_continues() {
+    run("cancelled_turns");
+}
+
+#[test]
 fn a_backend_sends_calls_and_follows() {
     run("backend");
 }

@@ -8,7 +8,7 @@ use prism_state::State;
 use prism_types::{AgentId, Millis};
 
 use crate::service::{find, internal};
-use crate::turns::{TurnDetail, is_lost};
+use crate::turns::{TurnDetail, is_lost, or_lost};
 use crate::{AgentService, Result};
 
 /// Turns in one archive.
@@ -19,7 +19,7 @@ const BYTES_MAX: usize = 4 << 20;
 const EXTEND_BYTES_MAX: u64 = 256 << 10;
 /// An archive expires with its last turn, so this is how much longer its first is kept.
 const EXTEND_AGE_MAX: Millis = Millis::DAY;
-const COMPRESSION_LEVEL: i32 = 3;
+pub(super) const COMPRESSION_LEVEL: i32 = 3;
 
 pub(super) async fn archive(service: &AgentService, id: AgentId) -> Result<()> {
     let read = |s: &State| -> Result<_> {
@@ -42,12 +42,18 @@ pub(super) async fn archive(service: &AgentService, id: AgentId) -> Result<()> {
         },
         None => Vec::new(),
     };
-    let mut bytes = 0;
+    // Large results can compress so well that the size of the blob does not show them.
+    let mut bytes = Json::of(&views).as_str().len();
+    if bytes > BYTES_MAX {
+        (views, bytes) = (Vec::new(), 0);
+    }
+    let store = service.payloads(&namespace);
     for turn in &turns {
-        let view = service
-            .payloads(&namespace)
-            .turn_view(turn, TurnDetail::Bounded)
-            .await?;
+        let mut view = store.turn_view(turn, TurnDetail::Bounded).await?;
+        // A task's caller may fetch the result at any time.
+        if turn.message.task.is_some() && view.result.is_none() {
+            view.result = or_lost(store.load_optional(turn.outcome.as_ref().ok()).await)?;
+        }
         bytes += Json::of(&view).as_str().len();
         views.push(view);
         if bytes > BYTES_MAX {
@@ -76,6 +82,8 @@ pub(super) async fn archive(service: &AgentService, id: AgentId) -> Result<()> {
         last_sequence: last.sequence,
         since: first.finished,
         until: last.finished,
+        points: super::point_archives::archive(service, id, last.number).await?,
+        tasks: Box::default(),
         blob: service
             .control
             .blobs()

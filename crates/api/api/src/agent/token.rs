@@ -12,6 +12,8 @@ words! {
         Program = "program",
         /// An end user's browser. It reads only the feed, and messages and calls the agent.
         Browser = "browser",
+        /// A caller of one agent type, which uses only its own tasks. The type's route creates it.
+        Caller = "caller",
     }
 }
 
@@ -28,6 +30,19 @@ impl AgentTokenKind {
     /// Whether the token may use a route for its agent. `approves` is [`AgentTokenBody::approve`].
     pub fn allows(self, route: &Route, approves: bool) -> bool {
         match route.op {
+            Op::CallerGet
+            | Op::AgentTypeList
+            | Op::AgentTypeGet
+            | Op::AgentTaskCreate
+            | Op::AgentTaskList
+            | Op::AgentTaskGet
+            | Op::AgentTaskFeed
+            | Op::AgentTaskCancel
+                if self == Self::Caller =>
+            {
+                true
+            }
+            _ if self == Self::Caller => route.op == Op::AgentTaskApprove && approves,
             Op::CallerGet | Op::AgentGet | Op::AgentSteps => self != Self::Browser,
             Op::AgentLogs | Op::AgentLogLines | Op::AgentStreamGet | Op::AgentTurns => {
                 self == Self::Client

@@ -55,6 +55,10 @@ wire! {
         pub created: TimeMs,
         /// Version that a rollback uses by default; `null` if none is safe.
         pub rollback_version: Option<u32>,
+        /// The spec's description.
+        pub description: Option<String>,
+        /// Present if the type is served over A2A.
+        pub a2a: Option<super::A2aSettingsView>,
         /// Whether your token may call the type's agents; `null` in the result of a deploy.
         pub may_call: Option<bool>,
         /// Names of the methods; `null` until the spec or a started agent has declared some.

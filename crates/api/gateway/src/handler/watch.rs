@@ -58,6 +58,7 @@ pub(crate) fn acquire_slot(
     let waits = !request.route.is_mutating() && request.query.text("wait").is_some()
         || request.route.policy.long_poll
         || request.route.op == Op::AgentFeed
+        || request.route.op == Op::AgentTaskFeed
         || request.route.op == Op::EventList && follows(request);
     if !waits
         && request

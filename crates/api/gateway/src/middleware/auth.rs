@@ -43,7 +43,7 @@ pub struct Caller {
     /// Set for a user in several groups, whose `role` and `scope` are chosen for each request.
     pub(crate) groups: Option<Arc<TokenPermissions>>,
     pub(crate) expires: Option<TimeMs>,
-    /// The only agent for which the token is valid.
+    /// The only agent or agent type for which the token is valid.
     pub(crate) agent: Option<prism_types::AgentId>,
     /// The client certificate, if one was presented instead of the token.
     pub(crate) client: Option<Arc<Client>>,
@@ -153,14 +153,26 @@ async fn authorize(control: &Control, mut record: TokenRecord, route: &Route) ->
         (record.role, record.scope) = (grant.role, grant.scope);
     }
     let role = wire_role(record.role);
-    let (kind, approves) = match record.browser {
-        Some(grant) => (AgentTokenKind::Browser, grant.approves),
-        None => (AgentTokenKind::of_role(role), false),
+    let (kind, approves) = match (&record.caller, record.browser) {
+        (Some(grant), _) => (AgentTokenKind::Caller, grant.approves),
+        (None, Some(grant)) => (AgentTokenKind::Browser, grant.approves),
+        (None, None) => (AgentTokenKind::of_role(role), false),
     };
     let effective_role = match record.agent {
         None if route.is_self_service() && record.is_user_login() => Role::Admin,
         None => role,
         Some(_) if kind.allows(route, approves) => Role::Submitter,
+        Some(_) if kind == AgentTokenKind::Caller => {
+            let message = match kind.allows(route, true) {
+                true => {
+                    "this caller token may not answer approvals; ask the owner of the agent to answer"
+                }
+                false => {
+                    "a caller token can only use the tasks of its agent type, as A2A clients do"
+                }
+            };
+            return Err(ApiError::new(Reason::Forbidden, message));
+        }
         Some(_) => {
             let message = format!(
                 "token {:?} is for one agent and does not allow this request; use your own token",

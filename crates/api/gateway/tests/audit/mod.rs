@@ -20,6 +20,7 @@ async fn every_writing_route_is_audited_as_designed() {
     let scenarios = [
         agents::lifecycle().boxed_local(),
         agents::messages().boxed_local(),
+        agents::tasks().boxed_local(),
         agents::program_calls().boxed_local(),
         cluster::access().boxed_local(),
         cluster::backups().boxed_local(),

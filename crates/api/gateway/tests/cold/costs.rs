@@ -75,3 +75,46 @@ async fn lists_the_overview_and_metrics_read_no_more_keys_in_a_larger_cluster() 
         );
     }
 }
+
+#[tokio::test]
+async fn a_cold_task_is_found_without_reading_the_agents_of_other_callers() {
+    const TASKS: &str = "/api/v1/agent-types/chat/tasks";
+    let server = server().await;
+    let admin = TokenClient::new(&server, Role::Admin).await;
+    let other = TokenClient::new(&server, Role::Submitter).await;
+    let spec = json!({"agent": "chat", "command": ["x"], "type": {"a2a": true}});
+    let deploy = Request::put("/api/v1/agent-types/chat", spec.to_string());
+    admin.send(deploy).await.ok();
+    let start = async |client: &TokenClient<'_>, key: u32| {
+        let send = Request::post(TASKS, json!({"key": key.to_string()}).to_string());
+        let task = client.send(send).await.ok().json();
+        let agent = task["agent"].as_str().unwrap().replace('/', "%2F");
+        admin
+            .post(&format!("agents/{agent}/pause"), json!({}))
+            .await;
+        task["id"].as_str().unwrap().to_owned()
+    };
+    let paths = [
+        TASKS.to_owned(),
+        format!("{TASKS}/{}", start(&admin, 0).await),
+    ];
+    cool_all(&server).await;
+    let small = reads(&admin, &paths).await;
+    for key in 0..40 {
+        start(&other, key).await;
+    }
+    cool_all(&server).await;
+    let large = reads(&admin, &paths).await;
+    assert!(
+        small
+            .iter()
+            .zip(&large)
+            .all(|(small, large)| *large <= small + 10),
+        "{small:?} {large:?}"
+    );
+    let page = admin.get("agent-types/chat/tasks").await.ok().json();
+    assert_eq!(
+        (&page["total"], &page["items"][0]["state"]),
+        (&json!(1), &json!("QUEUED"))
+    );
+}

@@ -150,6 +150,19 @@ async fn agent_token(w: &Fixture, kind: &str) -> String {
     created["token"].as_str().unwrap().to_owned()
 }
 
+/// Deploys the types `caller` and `other`, and returns a caller token for the first.
+async fn caller_token(w: &Fixture) -> String {
+    for name in ["caller", "other"] {
+        let spec = json!({"agent": name, "command": ["x"], "type": {"a2a": true}});
+        let deploy = Request::put(&format!("/api/v1/agent-types/{name}"), spec.to_string());
+        w.server.send(deploy.token(&w.admin)).await.ok();
+    }
+    let body = json!({"caller": "acme"}).to_string();
+    let create = Request::post("/api/v1/agent-types/caller/tokens", body);
+    let created = w.server.send(create.token(&w.admin)).await.ok().json();
+    created["token"].as_str().unwrap().to_owned()
+}
+
 #[tokio::test]
 async fn agent_tokens_reach_only_their_routes_and_their_agent() {
     let w = fixture().await;
@@ -157,6 +170,7 @@ async fn agent_tokens_reach_only_their_routes_and_their_agent() {
         ("client", "program", agent_token(&w, "client").await),
         ("program", "client", agent_token(&w, "program").await),
         ("browser", "client", agent_token(&w, "browser").await),
+        ("caller", "other", caller_token(&w).await),
     ];
     for route in ROUTES {
         let row = RoutePermission::of(route);
@@ -165,8 +179,8 @@ async fn agent_tokens_reach_only_their_routes_and_their_agent() {
         }
         for (kind, other_agent, token) in &tokens {
             let (agent, expected): (&str, &[u16]) = match row.flags.contains(kind) {
-                // This route describes only the token itself.
-                true if row.name == "CallerGet" => (*kind, &[200]),
+                // These routes describe only the token itself, and its type.
+                true if ["CallerGet", "AgentTypeList"].contains(&row.name) => (*kind, &[200]),
                 true => (*other_agent, &[400, 404]),
                 false => (*kind, &[403]),
             };

@@ -70,6 +70,7 @@ impl Draft<'_> {
             message: 0,
             outcome: Some(Ok(result.clone())),
             due: self.now.after(APPROVAL_RETENTION),
+            task: None,
         })));
         result
     }

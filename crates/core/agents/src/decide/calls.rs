@@ -77,6 +77,7 @@ impl Draft<'_> {
                 message,
                 outcome: None,
                 due: self.now.after(timeout),
+                task: None,
             })));
         }
         Ok(CommandReply::Called(id))

@@ -76,10 +76,26 @@ impl Draft<'_> {
                 ),
             );
         }
+        let hides_steps = new.turn.is_some() && self.turn_hides_steps(id);
         if let Some(outcome) = &new.turn {
             self.end_turn(id, new, outcome)?;
         }
-        let prefix = fiber_prefix(fiber);
+        self.drop_replaced(id, new);
+        self.put(record);
+        self.note_stash(id);
+        if self.agent(id).counts.steps < STEPS_MAX {
+            self.update(id, |agent| agent.journal_extensions = 0);
+        }
+        self.commit_directory(id, new.directory);
+        self.mark_progress(id);
+        if new.turn.is_some() {
+            self.close_turn(id, fiber, hides_steps)?;
+        }
+        Ok(CommandReply::Stashed(number))
+    }
+
+    fn drop_replaced(&mut self, id: AgentId, new: &NewStash) {
+        let prefix = fiber_prefix(&new.fiber);
         let keep: BTreeSet<_> = new.keep.iter().collect();
         for stored in with_prefix(&self.table.home(id).steps, id, &prefix) {
             let step = &match self.get(&RecordKey::Step(id, stored.name.clone())) {
@@ -89,6 +105,7 @@ impl Draft<'_> {
             let cancels_fiber = *step.name == *prefix && step.is_withdrawn();
             if step.is_final() && !(step.undelivered || cancels_fiber || keep.contains(&step.name))
             {
+                self.note_task_outside_turn(step);
                 self.remove(RecordKey::Step(id, step.name.clone()));
                 let sequence = step.sequence.unwrap_or_default();
                 self.update(id, |agent| agent.dropped = agent.dropped.max(sequence));
@@ -102,14 +119,6 @@ impl Draft<'_> {
         for stash in with_prefix(&self.table.home(id).stashes, id, &prefix) {
             self.remove(RecordKey::Stash(id, stash.fiber.clone()));
         }
-        self.put(record);
-        self.note_stash(id);
-        if self.agent(id).counts.steps < STEPS_MAX {
-            self.update(id, |agent| agent.journal_extensions = 0);
-        }
-        self.commit_directory(id, new.directory);
-        self.mark_progress(id);
-        Ok(CommandReply::Stashed(number))
     }
 
     /// Skips the steps that were dropped, or got another result, since the pack was planned.
@@ -148,6 +157,9 @@ impl Draft<'_> {
         self.update(id, |agent| {
             agent.archives = agent.archives.iter().copied().chain([blob]).collect();
             agent.counts.archived_steps += archive.steps.len() as u32;
+            let held = archive.steps.iter().filter_map(|step| agent.held_by(step));
+            let held = held.filter(|it| it.starts_turn || it.task.is_some());
+            agent.archived_mail = agent.archived_mail.iter().cloned().chain(held).collect();
         });
         Ok(())
     }
@@ -161,6 +173,10 @@ impl Draft<'_> {
             self.update(id, |agent| {
                 let others = agent.archives.iter().filter(|other| **other != blob);
                 agent.archives = others.copied().collect();
+                let messages = || archive.steps.iter().filter_map(|step| step.message());
+                let mut mail = agent.archived_mail.to_vec();
+                mail.retain(|held| messages().all(|it| it.id != held.id));
+                agent.archived_mail = mail.into();
                 agent.counts.archived_steps = agent
                     .counts
                     .archived_steps

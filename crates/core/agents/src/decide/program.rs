@@ -117,7 +117,7 @@ impl Draft<'_> {
     }
 
     pub fn commit_directory(&mut self, id: AgentId, directory: Option<BlobRef>) {
-        if directory.is_some() {
+        if directory.is_some() && !self.has_outdated_run(id) {
             self.update(id, |agent| agent.directory = directory);
         }
     }

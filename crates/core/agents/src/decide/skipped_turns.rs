@@ -1,4 +1,4 @@
-//! Fails a turn that an operator has skipped.
+//! Fails a turn that an operator has skipped, or that was cancelled.
 
 use std::sync::Arc;
 
@@ -46,10 +46,11 @@ impl Draft<'_> {
     }
 
     /// Returns the step's message if the program has not read it.
-    fn abandon_step(&mut self, mut step: StepRecord) -> Option<Arc<MessageRecord>> {
+    pub fn abandon_step(&mut self, mut step: StepRecord) -> Option<Arc<MessageRecord>> {
         let unread = step.message().filter(|_| step.undelivered).cloned();
         if !step.state.is_finished() {
-            self.end_early(&mut step, skipped_error());
+            let error = self.skipped_error(step.agent);
+            self.end_early(&mut step, error);
         }
         step.undelivered = false;
         self.put_step(step);
@@ -66,8 +67,13 @@ impl Draft<'_> {
         let number = old.map_or(0, |stash| stash.number);
         let mut unread = Vec::new();
         for step in with_prefix(&table.home(id).steps, id, &fiber_prefix(&fiber)) {
-            // Actions that earlier turns started continue.
-            if step.started >= open.started {
+            if self.turn_receive(id) == Some(&step.name) {
+                // A turn can be cancelled before the program has read its message.
+                let mut receive = StepRecord::clone(step);
+                (receive.undelivered, receive.receiver) = (false, None);
+                self.put_step(receive);
+            } else if step.started >= open.started {
+                // Actions that earlier turns started continue.
                 unread.extend(self.abandon_step(StepRecord::clone(step)));
             }
         }
@@ -78,7 +84,7 @@ impl Draft<'_> {
             changes: old.map(|stash| stash.changes.clone()).unwrap_or_default(),
             request: 0,
             keep: Vec::new(),
-            turn: Some(Err(skipped_error())),
+            turn: Some(Err(self.skipped_error(id))),
             directory: None,
         };
         if self.stash(id, &stash).is_err() {
@@ -86,8 +92,11 @@ impl Draft<'_> {
         }
         self.return_messages(unread);
     }
-}
 
-pub(super) fn skipped_error() -> StepError {
-    StepError::new(Reason::StepFailed, "an operator skipped the turn")
+    pub fn skipped_error(&self, id: AgentId) -> StepError {
+        match self.agent(id).has_cancelled_turn() {
+            true => super::cancelled_turns::cancelled_turn_error(),
+            false => StepError::new(Reason::StepFailed, "an operator skipped the turn"),
+        }
+    }
 }

@@ -43,6 +43,8 @@ pub struct NewVersion {
     pub max_failure_percent: u8,
     /// The schedule, with its first due time.
     pub schedule: Option<TypeSchedule>,
+    /// The description and A2A settings.
+    pub listing: prism_types::agent::TypeListing,
 }
 
 /// Like [`crate::AgentCommand::Call`], for a callee that may not have an ID yet.

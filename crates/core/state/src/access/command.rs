@@ -172,6 +172,7 @@ impl AreaCommand for AccessCommand {
                     user: creator.and_then(|it| it.user),
                     agent: creator.and_then(|it| it.agent),
                     browser: creator.and_then(|it| it.browser),
+                    caller: creator.and_then(|it| it.caller.clone()),
                     plain: rights.is_all(),
                 };
                 token::create(d, new, *by)

@@ -26,6 +26,15 @@ pub struct BrowserGrant {
     pub approves: bool,
 }
 
+/// The identity and rights of a token that can only use the tasks of one agent type.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CallerGrant {
+    /// Tokens with the same name share their tasks, so a token can be replaced.
+    pub name: Name,
+    /// Whether the token may answer the approvals of those tasks.
+    pub approves: bool,
+}
+
 /// An API token, stored under `tokens/ID`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TokenRecord {
@@ -59,12 +68,15 @@ pub struct TokenRecord {
     /// The user for whom the token acts.
     #[serde(default, with = "prism_types::named::only")]
     pub user: Option<prism_types::UserId>,
-    /// The only agent for which the token is valid.
+    /// The only agent for which the token is valid or, with `caller`, the only agent type.
     #[serde(default, with = "prism_types::named::only")]
     pub agent: Option<prism_types::AgentId>,
     /// Set if that agent's token is for an end user's browser.
     #[serde(default, with = "prism_types::named::only")]
     pub browser: Option<BrowserGrant>,
+    /// Set if the token is for a caller of that type. Needs data format 5.
+    #[serde(default, with = "prism_types::named::only")]
+    pub caller: Option<CallerGrant>,
     /// Whether the token has every right. The postcard layouts need this field to be last.
     #[serde(default)]
     pub plain: bool,

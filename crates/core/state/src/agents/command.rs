@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use prism_agents::TaskCommand;
 use prism_agents::{
     AgentChange, AgentCommand, AgentId, AgentName, AgentTypeCommand, NewAgent, Record, Upgrade,
 };
@@ -23,6 +24,8 @@ pub enum AgentStateCommand {
     Create(Box<NewAgent>, Arc<AgentProgram>),
     /// Replaces an agent's program. The caller becomes its owner.
     Upgrade(AgentId, Box<Upgrade>, Arc<AgentProgram>),
+    /// Forks an agent, optionally with a new program. The caller owns the fork, unless it has a type.
+    Fork(Box<prism_agents::NewFork>, Option<Arc<AgentProgram>>),
     /// Stores a version of an agent type. The caller becomes the type's owner.
     Deploy(Box<prism_agents::NewVersion>, Arc<AgentProgram>),
     /// Adds the pending instance of an agent's next run.
@@ -39,6 +42,8 @@ pub enum AgentStateCommand {
     CreateToken(Box<NewAgentToken>),
     /// Revokes an agent's tokens, or one of them.
     RevokeTokens(AgentId, Option<TokenId>),
+    /// Revokes a type's caller tokens: all, or those with this caller's name or this ID.
+    RevokeCallers(AgentId, Option<Name>, Option<TokenId>),
     /// Records that a token runs an external agent.
     AddRunner(AgentId, TokenId),
 }
@@ -48,7 +53,7 @@ pub enum AgentStateCommand {
 pub struct NewAgentToken {
     /// The token's ID.
     pub id: TokenId,
-    /// The agent.
+    /// The agent or, with `caller`, the type.
     pub agent: AgentId,
     /// The name in audit events.
     pub name: String,
@@ -56,6 +61,8 @@ pub struct NewAgentToken {
     pub role: crate::Role,
     /// Set for an end user's browser.
     pub browser: Option<crate::BrowserGrant>,
+    /// Set for a caller of a type.
+    pub caller: Option<crate::CallerGrant>,
     /// SHA-256 of the secret.
     pub hash: [u8; 32],
     /// The requested expiry.
@@ -81,6 +88,7 @@ impl AreaCommand for AgentStateCommand {
             Self::Table(command) => decide::command(d, command),
             Self::Create(new, program) => decide::programs::create(d, new, program),
             Self::Upgrade(id, to, program) => decide::programs::upgrade(d, *id, to, program),
+            Self::Fork(new, program) => decide::forks::fork(d, new, program.as_ref()),
             Self::Deploy(new, program) => decide::types::deploy(d, new, program),
             Self::StartRun(id) => decide::runs::start(d, *id),
             Self::StopRun(id) => decide::runs::stop(d, *id),
@@ -88,6 +96,9 @@ impl AreaCommand for AgentStateCommand {
             Self::BeginJobStep(step) => decide::jobs::begin(d, step),
             Self::CreateToken(new) => decide::credentials::create_token(d, new),
             Self::RevokeTokens(id, only) => decide::credentials::revoke(d, *id, *only),
+            Self::RevokeCallers(of, name, only) => {
+                decide::credentials::revoke_callers(d, *of, name.as_ref(), *only)
+            }
             Self::AddRunner(id, token) => decide::credentials::add_runner(d, *id, *token),
             Self::SyncJob(id) => Ok(decide::jobs::sync(d, *id)),
         }
@@ -104,9 +115,18 @@ impl AreaCommand for AgentStateCommand {
                 let id = named(&new.namespace, &new.name).unwrap_or(new.id);
                 return (Subject::Agent(id), Some(new.namespace.clone()));
             }
+            Self::Fork(new, _) => Subject::Agent(new.original),
             Self::Deploy(new, _) => Subject::Namespace(new.namespace.clone()),
             Self::Table(AgentCommand::Type(command)) => type_subject(command),
-            Self::CreateToken(new) => Subject::Agent(new.agent),
+            Self::CreateToken(new) => agent_or_type(state, new.agent),
+            Self::RevokeCallers(of, ..) => agent_or_type(state, *of),
+            Self::Table(AgentCommand::CancelTurn(id, _)) => Subject::Agent(*id),
+            Self::Table(AgentCommand::Task(command)) => match &**command {
+                TaskCommand::Send { namespace, .. } => Subject::Namespace(namespace.clone()),
+                TaskCommand::Cancel(agent, _) | TaskCommand::Answer { agent, .. } => {
+                    Subject::Agent(*agent)
+                }
+            },
             Self::Upgrade(id, ..)
             | Self::RevokeTokens(id, _)
             | Self::AddRunner(id, _)
@@ -150,9 +170,17 @@ impl AreaCommand for AgentStateCommand {
                 event.resource = of_type(name);
                 None
             }
+            Self::Fork(new, _) => (d.state.agents.agent(new.original))
+                .and_then(|original| agent_named(d, &original.namespace, &new.name)),
             Self::Table(AgentCommand::Send(namespace, message)) => {
                 agent_named(d, namespace, &message.to)
             }
+            Self::Table(AgentCommand::Task(command)) => match &**command {
+                TaskCommand::Send {
+                    namespace, message, ..
+                } => agent_named(d, namespace, &message.to),
+                TaskCommand::Cancel(..) | TaskCommand::Answer { .. } => None,
+            },
             Self::Table(AgentCommand::Type(Open(namespace, name))) => {
                 agent_named(d, namespace, name)
             }
@@ -165,6 +193,14 @@ impl AreaCommand for AgentStateCommand {
             event.subject = Subject::Agent(id);
         }
     }
+}
+
+/// A type is no subject, so its namespace stands for it.
+fn agent_or_type(state: &State, id: AgentId) -> Subject {
+    let of = state.agents.type_by_id(id);
+    of.map_or(Subject::Agent(id), |of| {
+        Subject::Namespace(of.namespace.clone())
+    })
 }
 
 /// Finds an agent that exists or that the decision creates.

@@ -28,6 +28,7 @@ pub fn new_version(spec: &AgentSpec, name: Name, id: AgentId) -> NewVersion {
         changes_owner: false,
         upgrade: settings.upgrade,
         max_failure_percent: settings.max_failure_percent,
+        listing: settings.listing,
         schedule: settings.schedule.map(|timing| TypeSchedule {
             cron: timing.cron.into(),
             time_zone: timing.time_zone.into(),

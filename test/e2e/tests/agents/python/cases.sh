@@ -227,6 +227,20 @@ turns() {
     says '"turn":6' api 'agents/chat%2Fann/feed?follow=false'
 }
 
+cancelled_turns() {
+    echo "{agent: chat, python: none, command: [python3, cancelled_turns.py], files: [cancelled_turns.py],
+        grace: 1h, volumes: [{name: shared, at: /outside}]}" > chat.yaml
+    agent deploy chat.yaml --a2a; says 'https?://.*/a2a/default/chat' agent types chat
+    agent send chat/ann one --wait; agent send chat/ann hang; held_at hang
+    agent cancel chat/ann --message "$(agent send chat/ann queued -o json | field id)"
+    agent cancel chat/ann --turn
+    same "$(agent send chat/ann two --wait)" '["one","two"]'
+    same "$(agent turns chat/ann 2 -o json | field error.code) $(effects)" 'cancelled one hang two'
+
+    local task; task=$(api agent-types/chat/tasks -d '{"key": "k", "body": "opaque"}' | field id)
+    same "$(api "agent-types/chat/tasks/$task?wait=60s" | field state)" FAILED
+}
+
 commits() {
     http-request -H "Authorization: Bearer $(context token)" "$(context api)/metrics" | sed -n 's/^prism_control_commits_total //p'
 }

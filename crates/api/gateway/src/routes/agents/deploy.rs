@@ -176,7 +176,8 @@ async fn confirm(
     let CommandReply::Deployed(_, changed) = reply else {
         return Err(unexpected(reply));
     };
-    let agent_type = app.control.read(|s| types::view(s, of)).await;
+    let view = app.control.read(|s| types::view(s, of)).await;
+    let agent_type = super::tasks::card::with_public_url(app, view);
     response::json(&AgentTypeDeployed {
         changed,
         agent_type,

@@ -6,9 +6,9 @@ use prism_agents::AgentRecord;
 use prism_api::agent::{AgentTokenBody, AgentTokenKind, parse_body};
 use prism_api::{Role, TokenCreated};
 use prism_state::{
-    AgentStateCommand, BrowserGrant, Command, DataFormat, NewAgentToken, Reply, State,
+    AgentStateCommand, BrowserGrant, CallerGrant, Command, DataFormat, NewAgentToken, Reply, State,
 };
-use prism_types::{Millis, Reason, TokenId};
+use prism_types::{AgentId, Millis, Reason, TokenId};
 
 use super::{check_owner, find, missing};
 use crate::app::App;
@@ -23,17 +23,16 @@ const BROWSER_LIFETIME: Millis = Millis(3_600_000);
 pub(crate) async fn create(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let body: AgentTokenBody = parse_body(&request.body)?;
     let (kind, browser) = (body.kind, browser_grant(&body)?);
+    if kind == AgentTokenKind::Caller {
+        let message = "a caller token is for a type; use POST /api/v1/agent-types/{name}/tokens";
+        return Err(ApiError::invalid(message).detail("field", "kind"));
+    }
     if kind != AgentTokenKind::Program {
         super::recipient::open(app, request).await?;
     }
     let agent = find(app, request).await?;
     check_owner(app, request, &agent, true).await?;
     let lifetime = body.expires_in.map(|span| span.0);
-    if lifetime == Some(Millis(0)) {
-        return Err(
-            ApiError::invalid("expires_in must be greater than zero").detail("field", "expires_in")
-        );
-    }
     let (prefix, role, lifetime) = if kind == AgentTokenKind::Client {
         ("client", Role::Viewer, lifetime.or(Some(Millis::DAY)))
     } else if kind == AgentTokenKind::Browser {
@@ -47,15 +46,48 @@ pub(crate) async fn create(app: &App, request: &ApiRequest) -> ApiResult<Respons
         );
         return Err(ApiError::invalid(message).detail("field", "kind"));
     };
+    let order = TokenOrder {
+        subject: agent.id,
+        name: format!("{prefix}:{}", agent.name),
+        role,
+        browser,
+        caller: None,
+        lifetime,
+    };
+    issue(app, request, order).await
+}
+
+/// A token to create for one agent, or for a caller of one type.
+pub(super) struct TokenOrder {
+    pub subject: AgentId,
+    pub name: String,
+    pub role: Role,
+    pub browser: Option<BrowserGrant>,
+    pub caller: Option<CallerGrant>,
+    pub lifetime: Option<Millis>,
+}
+
+pub(super) async fn issue(
+    app: &App,
+    request: &ApiRequest,
+    order: TokenOrder,
+) -> ApiResult<Response<Body>> {
+    let (role, lifetime) = (order.role, order.lifetime);
+    if lifetime == Some(Millis(0)) {
+        return Err(
+            ApiError::invalid("expires_in must be greater than zero").detail("field", "expires_in")
+        );
+    }
     let (ms, entropy) = app.control.new_id_parts();
     let minted = TokenId::new(ms, entropy);
     let secret = auth::random_token(minted)?;
     let command = AgentStateCommand::CreateToken(Box::new(NewAgentToken {
         id: minted,
-        agent: agent.id,
-        name: format!("{prefix}:{}", agent.name),
+        agent: order.subject,
+        name: order.name,
         role: auth::state_role(role),
-        browser,
+        browser: order.browser,
+        caller: order.caller,
         hash: secret.hash,
         expires: lifetime.map(|lifetime| app.control.now().after(lifetime)),
     }));
@@ -94,16 +126,19 @@ fn browser_grant(body: &AgentTokenBody) -> ApiResult<Option<BrowserGrant>> {
 pub(crate) async fn revoke(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let agent = find(app, request).await?;
     check_owner(app, request, &agent, true).await?;
-    let only = request
+    let command = AgentStateCommand::RevokeTokens(agent.id, selected_id(request)?);
+    app.propose(request, Command::Agent(command)).await?;
+    Ok(response::no_content())
+}
+
+/// The token that the query selects.
+pub(super) fn selected_id(request: &ApiRequest) -> ApiResult<Option<TokenId>> {
+    let id = request
         .query
         .text("id")
         .map(str::parse::<TokenId>)
         .transpose();
-    let only =
-        only.map_err(|_| ApiError::invalid("id must be a token's ID").detail("field", "id"))?;
-    let command = AgentStateCommand::RevokeTokens(agent.id, only);
-    app.propose(request, Command::Agent(command)).await?;
-    Ok(response::no_content())
+    id.map_err(|_| ApiError::invalid("id must be a token's ID").detail("field", "id"))
 }
 
 /// Whether the caller's token covers this agent. A program's token also covers sub-agents.

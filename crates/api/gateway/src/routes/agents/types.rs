@@ -10,6 +10,7 @@ use prism_api::{Page, Role};
 use prism_state::{DataAction, State};
 use prism_types::Reason;
 
+use super::tasks::{access, card};
 use super::{missing, path_text, propose, stored_reply};
 use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
@@ -23,6 +24,7 @@ pub(crate) async fn find(app: &App, request: &ApiRequest) -> ApiResult<Arc<Agent
     let named = |s: &State| {
         s.agents()
             .type_named(&namespace, &text.parse().ok()?)
+            .filter(|of| access::shows(request, of))
             .cloned()
     };
     app.control.read(named).await.ok_or_else(|| {
@@ -62,7 +64,8 @@ pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<
     let select = |s: &State| {
         let listed = s.agents().types().filter(|of| {
             let program = s.version_program(of, of.current);
-            program.is_some_and(|it| filter.matches(&it.instance.labels, &of.namespace))
+            access::shows(request, of)
+                && program.is_some_and(|it| filter.matches(&it.instance.labels, &of.namespace))
         });
         Vec::from_iter(listed.map(|of| (Arc::clone(of), view(s, of))))
     };
@@ -88,7 +91,7 @@ async fn for_caller(
     of: &AgentType,
     view: AgentTypeView,
 ) -> AgentTypeView {
-    let may_call = |s: &State| super::tasks::access::may_call(s, request, of);
+    let may_call = |s: &State| access::may_call(s, request, of);
     let may_call = app.control.read(may_call).await;
     // A type whose schemas are lost must stay visible, so that its owner can repair it.
     let schemas = app.agents().type_methods(of).await.ok();
@@ -97,7 +100,7 @@ async fn for_caller(
         may_call: Some(may_call && !of.deleting),
         methods: schemas.as_ref().map(|all| all.keys().cloned().collect()),
         schemas,
-        ..view
+        ..access::redact(request, card::with_public_url(app, view))
     }
 }
 
@@ -170,6 +173,8 @@ pub(super) fn view(state: &State, of: &AgentType) -> AgentTypeView {
             .map(|it| it.instance.labels.clone())
             .unwrap_or_default(),
         created: of.created,
+        description: of.listing.description.clone(),
+        a2a: card::settings(of),
         may_call: None,
         methods: None,
         schemas: None,

@@ -1,4 +1,4 @@
-//! `agent pause`, `resume`, `cancel` and `rm`.
+//! `agent pause`, `resume` and `rm`.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ use crate::verb::model::limit_update;
 use crate::verb::workload::wait::{STALL_LIMIT, TimeLimit};
 use crate::{bulk, json_arg};
 
-const LIST: &str = "prismctl agent ls";
+pub(super) const LIST: &str = "prismctl agent ls";
 const REMOVAL_POLL: Duration = Duration::from_millis(100);
 
 /// The agents to change.
@@ -27,7 +27,7 @@ const REMOVAL_POLL: Duration = Duration::from_millis(100);
 pub struct AgentNames {
     /// Agent names or IDs
     #[arg(required = true, value_name = "AGENT")]
-    agents: Vec<String>,
+    pub(super) agents: Vec<String>,
 }
 
 /// Resume paused, parked or failed agents.

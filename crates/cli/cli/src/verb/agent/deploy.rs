@@ -22,6 +22,7 @@ Examples:
   prismctl agent deploy chat --project . -- python3 chat.py
   prismctl agent send chat/alice@example.com hello
   prismctl agent deploy chat.yaml --dry-run
+  prismctl agent deploy chat --a2a --project . -- python3 chat.py
   prismctl agent deploy digest --schedule @daily -- python3 digest.py
 
 The first message or call to TYPE/KEY creates that agent. Each deploy replaces
@@ -46,6 +47,12 @@ pub struct DeployArgs {
     /// Key that receives the message, or * for all agents [default: a new agent each time]
     #[arg(long, value_name = "KEY", requires = "schedule")]
     schedule_key: Option<String>,
+    /// Serve the type over A2A, with a card that needs no token
+    #[arg(long)]
+    a2a: bool,
+    /// Purpose of the type, for its callers
+    #[arg(long, value_name = "TEXT")]
+    description: Option<String>,
     /// Input of each new agent: JSON, plain text, @FILE, or - for standard input
     #[arg(long, value_name = "VALUE", allow_negative_numbers = true)]
     input: Option<String>,
@@ -76,8 +83,10 @@ pub struct RollbackArgs {
 }
 
 impl DeployArgs {
-    /// The fields of the spec's `type` that flags set.
-    fn settings(&self) -> Json {
+    /// The fields of the spec's `type` that flags set. `--a2a` keeps the file's A2A settings.
+    fn settings(&self, file: Option<&Json>) -> Json {
+        let file = file.and_then(|it| serde_json::from_str::<Value>(it.as_str()).ok());
+        let has_a2a = file.is_some_and(|it| it["a2a"].is_object());
         let schedule = self.schedule.as_ref().map(
             |cron| json!({"cron": cron, "time_zone": self.time_zone, "key": self.schedule_key}),
         );
@@ -85,6 +94,8 @@ impl DeployArgs {
             ("upgrade", json!(self.upgrade)),
             ("max_failure_percent", json!(self.max_failure_percent)),
             ("schedule", json!(schedule)),
+            ("a2a", json!((self.a2a && !has_a2a).then_some(true))),
+            ("description", json!(self.description)),
         ];
         let given = fields.into_iter().filter(|(_, value)| !value.is_null());
         Json::of(&Value::from_iter(given))
@@ -101,13 +112,19 @@ pub(super) async fn run(
     spec.fields
         .extend(input.map(|input| ("input".to_owned(), input)));
     let budget = args.budget.body().map(|flags| ("budget", Json::of(&flags)));
-    for (field, flags) in budget.into_iter().chain([("type", args.settings())]) {
+    let settings = args.settings(spec.fields.get("type"));
+    for (field, flags) in budget.into_iter().chain([("type", settings)]) {
         let value = start::merged(spec.fields.get(field), &flags);
         spec.fields.insert(field.to_owned(), value);
     }
     let route = routes::AgentTypePut.flag("dry_run", args.dry_run);
     let answer = spec.send(route, TimeLimit::start(None), out).await?;
-    report(&answer, args.dry_run, out)
+    report(&answer, args.dry_run, out)?;
+    let deployed: AgentTypeDeployed = typed(&answer)?;
+    if let Some(url) = types::a2a_url(&deployed.agent_type, server).filter(|_| !args.dry_run) {
+        out.note(&format!("serving A2A at {url}"));
+    }
+    Ok(())
 }
 
 pub(super) async fn rollback(

@@ -3,6 +3,7 @@
 mod advice;
 mod approve;
 mod budget;
+mod cancel;
 mod change;
 mod deploy;
 mod follow;
@@ -84,7 +85,7 @@ pub enum AgentCommand {
     },
     /// Approve or deny an agent's request
     Approve(approve::ApproveArgs),
-    /// Create or revoke tokens that are valid for one agent
+    /// Create or revoke tokens for one agent, or for the callers of one type
     Token(token::AgentTokenArgs),
     /// Show an agent's stashes and files, or download the files
     State(state::StateArgs),
@@ -96,8 +97,8 @@ pub enum AgentCommand {
     Release(release::ReleaseArgs),
     /// Replace an agent's program, keeping its journal and directory
     Upgrade(Box<program::ProgramArgs>),
-    /// Cancel agents with their sub-agents and jobs
-    Cancel(change::AgentNames),
+    /// Cancel agents with their sub-agents and jobs, or only one turn
+    Cancel(cancel::CancelArgs),
     /// Cancel agents and delete their journals, directories and sub-agents
     Rm(change::RemoveArgs),
 }
@@ -194,11 +195,7 @@ pub async fn run(command: AgentCommand, server: &Server, out: &CliOutput) -> Cli
                 .apply(routes::AgentPause, "paused", server, out)
                 .await?
         }
-        AgentCommand::Cancel(names) => {
-            names
-                .apply(routes::AgentCancel, "cancelled", server, out)
-                .await?
-        }
+        AgentCommand::Cancel(args) => cancel::run(&args, server, out).await?,
         AgentCommand::Resume(args) => change::resume(*args, server, out).await?,
         AgentCommand::Release(args) => release::run(&args, server, out).await?,
         AgentCommand::Upgrade(args) => start::upgrade(&args, server, out).await?,

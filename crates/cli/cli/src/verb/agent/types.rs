@@ -68,7 +68,7 @@ pub(super) async fn show(
         Ok(match out.format {
             Format::Table => {
                 let tables = [
-                    Some(fields(&of)),
+                    Some(fields(&of, server)),
                     methods(&of),
                     Some(versions(&of.versions)),
                 ];
@@ -113,6 +113,15 @@ pub(super) async fn undeploy(
     Ok(())
 }
 
+/// A server without a public URL gives only the path.
+pub(super) fn a2a_url(of: &AgentTypeView, server: &Server) -> Option<String> {
+    let url = &of.a2a.as_ref()?.url;
+    Some(match url.starts_with('/') {
+        true => format!("{}{url}", server.address().trim_end_matches('/')),
+        false => url.clone(),
+    })
+}
+
 pub(super) fn halt_advice(of: &AgentTypeView) -> String {
     format!(
         "deploy a fix, run `{}`, or retry by adding `--to {}`",
@@ -149,12 +158,14 @@ fn table(items: Vec<AgentTypeView>) -> Table {
     table
 }
 
-fn fields(of: &AgentTypeView) -> Table {
+fn fields(of: &AgentTypeView, server: &Server) -> Table {
     let schedule = of.schedule.as_ref();
     let mut table = Table::fields();
     for (name, value) in [
         ("name", Some(of.name.clone())),
         ("namespace", Some(of.namespace.clone())),
+        ("description", of.description.clone()),
+        ("A2A URL", a2a_url(of, server)),
         ("state", Some(of.state.to_string())),
         ("message", of.message.clone()),
         ("next step", of.message.as_ref().map(|_| halt_advice(of))),

@@ -93,6 +93,7 @@ pub(super) fn update_tokens(
         user: Some(user.id),
         agent: None,
         browser: None,
+        caller: None,
         rights: grant.rights,
         plain: grant.rights == Rights::ALL,
     };

@@ -1,4 +1,4 @@
-//! Issues tokens for one agent, and keeps an external agent's credential from supervising it.
+//! Issues tokens for one agent or type, and keeps an external agent's credential from supervising it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -6,7 +6,7 @@ use std::sync::Arc;
 use prism_agents::{
     AgentCommand, AgentRecord, ApprovalOutcome, Budget, Resolution, Resume, StepKind,
 };
-use prism_types::{AgentId, Noun, Reason, Rejection, Rights, Scope, TokenId};
+use prism_types::{AgentId, Name, Noun, Reason, Rejection, Rights, Scope, TokenId};
 
 use crate::decide::draft::ChangeBuilder;
 use crate::{AccessChange, NewAgentToken, Reply, State, TokenRecord};
@@ -20,19 +20,12 @@ pub(crate) fn create_token(
 ) -> Result<Reply, Rejection> {
     let (state, now) = (d.state, d.now);
     state.require_format_4("tokens for one agent")?;
-    let agent = super::known(state, new.agent)?;
     let creator = d.actor.as_ref().and_then(|actor| state.token(actor.token));
     let creator =
         creator.ok_or_else(|| Rejection::new(Reason::Forbidden, "your token was revoked"))?;
-    if new.browser.is_some() && state.is_agent_runner(agent, creator.id) {
-        let message = format!(
-            "token {:?} has run agent {}, so it cannot create browser tokens for it; use another token",
-            creator.name, agent.name
-        );
-        return Err(Rejection::new(Reason::Forbidden, message));
-    }
+    let namespace = token_namespace(state, new, creator)?;
     let scope = Scope {
-        namespaces: Some([agent.namespace.clone()].into()),
+        namespaces: Some([namespace.clone()].into()),
         nouns: Some([Noun::Agents].into()),
         verbs: creator.scope.verbs.clone(),
     };
@@ -46,8 +39,7 @@ pub(crate) fn create_token(
     }
     if count >= TOKENS_MAX {
         let message = format!(
-            "namespace {} has {TOKENS_MAX} agent tokens; revoke some with `prismctl agent token AGENT --revoke`",
-            agent.namespace
+            "namespace {namespace} has {TOKENS_MAX} agent tokens; revoke some with `prismctl agent token AGENT --revoke`"
         );
         return Err(Rejection::new(Reason::LimitReached, message));
     }
@@ -68,13 +60,62 @@ pub(crate) fn create_token(
             from_login: None,
             renewed_until: None,
             rights: Rights::NONE,
-            agent: Some(agent.id),
+            agent: Some(new.agent),
             browser: new.browser,
+            caller: new.caller.clone(),
             plain: false,
             ..creator.clone()
         }),
     ));
     Ok(Reply::TokenCreated { id: new.id })
+}
+
+/// The namespace of the agent or type, if `creator` may create this token for it.
+fn token_namespace<'a>(
+    state: &'a State,
+    new: &NewAgentToken,
+    creator: &TokenRecord,
+) -> Result<&'a Name, Rejection> {
+    if new.caller.is_some() {
+        state.require_format(crate::DataFormat::Turns, "caller tokens")?;
+        let of = state.agents.type_by_id(new.agent);
+        let removed = || Rejection::new(Reason::NotFound, "the agent type was removed");
+        return Ok(&of.ok_or_else(removed)?.namespace);
+    }
+    let agent = super::known(state, new.agent)?;
+    if new.browser.is_some() && state.is_agent_runner(agent, creator.id) {
+        let message = format!(
+            "token {:?} has run agent {}, so it cannot create browser tokens for it; use another token",
+            creator.name, agent.name
+        );
+        return Err(Rejection::new(Reason::Forbidden, message));
+    }
+    Ok(&agent.namespace)
+}
+
+/// Revokes the matching caller tokens of a type. A filter that matches none is probably mistyped.
+pub(crate) fn revoke_callers(
+    d: &mut ChangeBuilder<'_>,
+    of: AgentId,
+    name: Option<&Name>,
+    only: Option<TokenId>,
+) -> Result<Reply, Rejection> {
+    let state = d.state;
+    let matching = state.tokens().filter(|token| {
+        let caller = token.caller.as_ref().map(|grant| &grant.name);
+        token.agent == Some(of)
+            && name.is_none_or(|name| caller == Some(name))
+            && only.is_none_or(|id| id == token.id)
+    });
+    let matching = Vec::from_iter(matching.map(|token| token.id));
+    if matching.is_empty() && (name.is_some() || only.is_some()) {
+        let message = "the agent type has no such caller token";
+        return Err(Rejection::new(Reason::NotFound, message));
+    }
+    for id in matching {
+        d.push(AccessChange::TokenRemoved(id));
+    }
+    Ok(Reply::Ok)
 }
 
 /// Revokes all of an agent's tokens, or only the given one.
@@ -144,7 +185,8 @@ pub(super) fn check_supervisor(
             "record the result of its approvals"
         }
         AgentCommand::Resume(_, resume)
-            if agent
+            if (d.state.agents.budget_holder(agent))
+                .map_or(agent, Arc::as_ref)
                 .budget
                 .as_deref()
                 .is_some_and(|old| raises(old, &resume.budget)) =>

@@ -23,6 +23,10 @@ pub(crate) fn deploy(
 ) -> Result<Reply, Rejection> {
     let state = d.state;
     state.require_format_4("agent types")?;
+    if !prism_types::is_default(&new.listing) {
+        let features = "the settings `a2a` and `description`";
+        state.require_format(crate::DataFormat::Turns, features)?;
+    }
     if program.external {
         let message = "Prism starts the agents of a type, so it cannot be `external`";
         return Err(Rejection::new(Reason::Invalid, message));
@@ -133,6 +137,7 @@ pub(crate) fn check_quota(state: &State, decision: &Decision) -> Result<(), Reje
     let mut created = BTreeMap::<&Name, usize>::new();
     for change in &decision.changes {
         if let AgentChange::Transition(None, agent) = change {
+            super::forks::check_disk(state, agent)?;
             *created.entry(&agent.namespace).or_default() += 1;
         }
     }
@@ -157,10 +162,14 @@ fn check_room(state: &State, namespace: &Name, more: usize) -> Result<(), Reject
 pub(super) fn follow_owner(d: &mut ChangeBuilder<'_>, agent: &AgentRecord) {
     let state = d.state;
     let old = state.agents.agent(agent.id);
+    // A pinned original can have a version that its type has dropped, together with its owner.
+    let of_original = || state.owner(agent.fork.as_ref().filter(|_| old.is_none())?.agent.0);
     if let Some(member) = &agent.membership
         && old.and_then(|old| Some(old.membership.as_ref()?.version)) != Some(member.version)
         && let Some(of) = state.agents.type_by_id(member.of)
-        && let Some(owner) = state.owner(of.owner_key(member.version))
+        && let Some(owner) = state
+            .owner(of.owner_key(member.version))
+            .or_else(of_original)
         && state.owner(agent.id.0) != Some(owner)
     {
         d.push(AccessChange::Owner(agent.id.0, owner.clone()));
@@ -199,6 +208,9 @@ pub(super) fn announce(d: &mut ChangeBuilder<'_>, change: &AgentChange) {
         }
         _ => {
             update_owners(d, old, None);
+            if let Some(old) = old {
+                super::credentials::remove_tokens(d, old.id);
+            }
             ("agent.type_removed", "was removed".to_owned())
         }
     };

@@ -21,9 +21,9 @@ use crate::handler::api_error::ApiError;
 use crate::handler::stream::StreamAbort;
 
 /// The shortest time between two passes, which also batches a busy agent's commits.
-const PASS_INTERVAL: Duration = Duration::from_millis(40);
+pub(super) const PASS_INTERVAL: Duration = Duration::from_millis(40);
 /// The longest time between two reads of a running step that writes nothing.
-const POLL_MAX: Duration = Duration::from_secs(1);
+pub(super) const POLL_MAX: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy)]
 pub(super) struct FeedOptions {

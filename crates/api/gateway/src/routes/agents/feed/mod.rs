@@ -6,6 +6,7 @@
 mod cursor;
 mod follower;
 mod source;
+pub(crate) mod task;
 mod text;
 mod writer;
 
@@ -50,11 +51,7 @@ pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Respo
         let why = "feeds need a newer data format than this cluster uses; upgrade all servers and try again";
         return Err(ApiError::new(Reason::WrongState, why).retryable());
     }
-    let tap = app.control.tap_steps(agent.id).ok_or_else(|| {
-        let (name, limit) = (&agent.name, StepTap::PER_AGENT_MAX);
-        let why = format!("agent {name} already has {limit} open feeds; close one");
-        ApiError::new(Reason::Overloaded, why).retryable()
-    })?;
+    let tap = tap(app, &agent)?;
     let options = FeedOptions {
         follows: request.query.optional_flag("follow").unwrap_or(true),
         shows_details: browser.is_none_or(|grant| grant.approves),
@@ -69,6 +66,14 @@ pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Respo
             () = serve(&held, follower, caller, &sink) => {}
         }
     }))
+}
+
+fn tap(app: &App, agent: &AgentRecord) -> ApiResult<StepTap> {
+    app.control.tap_steps(agent.id).ok_or_else(|| {
+        let (name, limit) = (&agent.name, StepTap::PER_AGENT_MAX);
+        let why = format!("agent {name} already has {limit} open feeds; close one");
+        ApiError::new(Reason::Overloaded, why).retryable()
+    })
 }
 
 /// Whether the reader has had everything. Status 204 stops an `EventSource` from reconnecting.

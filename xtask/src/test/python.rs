@@ -22,7 +22,6 @@ const SCENARIOS: &str = "test/scenarios/on_runner.py";
 /// The directories whose Python files have complete type annotations.
 const TYPED_PYTHON: &[&str] = &[
     "bench/src/deploy",
-    "bench/src/forks",
     "bench/src/model_calls",
     "bench/src/workload_wake.py",
     "crates/agents/agent-files/tests/random_writer.py",
@@ -34,7 +33,6 @@ const TYPED_PYTHON: &[&str] = &[
     "examples/pool-provider",
     "examples/stack/app",
     "test/e2e/tests/a2a/plain_client.py",
-    "test/e2e/tests/agents/forks",
     "test/e2e/tests/agents/replay/slot_files.py",
     "test/e2e/tests/agents/shell/many_steps.py",
     "test/e2e/tests/builds/describe.py",
@@ -119,7 +117,7 @@ fn lints(session: &Session<'_>) -> Result<Outcome> {
         ),
     };
     let everywhere = "check --isolated --no-cache --select=E4,E7,E9,F --extend-exclude=target,crates/runtime/sandbox/tests/probes";
-    let sdk_sources = "prism ../../examples/agents ../../examples/hello-agent";
+    let sdk_sources = "prism ../../examples/agents ../../examples/hello-agent ../../bench/src/forks ../../test/e2e/tests/agents/forks";
     let strict = |args: &str| format!("--strict --cache-dir=/dev/null {args}");
     let runs = [
         (".", RUFF, everywhere.to_owned()),

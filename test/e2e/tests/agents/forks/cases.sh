@@ -23,7 +23,7 @@ past_turn() {
     write_python fixed coder.py "env: {VERSION: '2'}"
     ends 2 agent fork coder --at 1 --as fixed --spec fixed.yaml --resend < /dev/null 2> listed
     says 'effect.*1:four' cat listed; ends 1 agent get fixed
-    same "$(agent fork coder --at 1 --as fixed --spec fixed.yaml --resend --yes --message five --wait | field '[0]')" 'one two four five'
+    says '"base one two four five"' agent fork coder --at 1 --as fixed --spec fixed.yaml --resend --yes --message five --wait
     same "$(turn_effects)" '1:one 1:two 1:three 1:four 2:two 2:four 2:five'
 }
 

@@ -34,7 +34,9 @@ pub fn page(repo: &Repo, document: &Value) -> Result<String> {
     );
     let mut page = format!(
         "# Roles and rights\n\n\
-         A [token](../how-to/access.md) has one role and any number of rights.\n\n\
+         A [token](../how-to/access.md) has one role and any number of rights. Its **role** decides which routes of the API it may use.\n\
+         Its **rights** decide how far the work that it submits may reach outside a sandbox. For example, a `submitter` can run a job,\n\
+         but needs the right `host-paths` to mount a node's directory in that job.\n\n\
          ## Roles\n\n\
          Each role includes those before it. The [API reference](http-api.md) gives every route's role.\n\n\
          {roles}## Rights\n\n\

@@ -10,6 +10,7 @@ _EXPORTS = {
     "agents.actors": "Actor method on_message",
     "agents.directory": "checkpoint db directory",
     "agents.fibers": "Fiber cleanup fiber parallel",
+    "agents.forks": "adopt fork",
     "agents.keys": "Key delete_key get_key set_key watch_key",
     "agents.messages": "Message call publish receive reply send subscribe timer unsubscribe",
     "agents.patches": "patched",
@@ -25,6 +26,7 @@ _EXPORTS = {
     "compute.client": "Client",
     "compute.executor": "Executor",
     "compute.feed": "Feed FeedEvent",
+    "compute.forks": "ForkPlan RemoteFork",
     "compute.jobs": "Beam Job Sweep Task",
     "compute.process": "CompletedProcess Process",
     "compute.sandbox": "FileInfo Sandbox",
@@ -40,6 +42,7 @@ if TYPE_CHECKING:
     from .agents.actors import Actor as Actor, method as method, on_message as on_message
     from .agents.directory import checkpoint as checkpoint, db as db, directory as directory
     from .agents.fibers import Fiber as Fiber, cleanup as cleanup, fiber as fiber, parallel as parallel
+    from .agents.forks import adopt as adopt, fork as fork
     from .agents.keys import (
         Key as Key,
         delete_key as delete_key,
@@ -91,6 +94,7 @@ if TYPE_CHECKING:
     from .compute.client import Client as Client
     from .compute.executor import Executor as Executor
     from .compute.feed import Feed as Feed, FeedEvent as FeedEvent
+    from .compute.forks import ForkPlan as ForkPlan, RemoteFork as RemoteFork
     from .compute.jobs import Beam as Beam, Job as Job, Sweep as Sweep, Task as Task
     from .compute.process import CompletedProcess as CompletedProcess, Process as Process
     from .compute.sandbox import FileInfo as FileInfo, Sandbox as Sandbox

@@ -7,6 +7,7 @@ import json
 import random
 import threading
 import time
+from unittest import mock
 
 import prism
 from prism._dual import block, pause
@@ -20,7 +21,7 @@ from prism.testing.records import AgentRecord
 
 class MemoryAgent:
     def __init__(self, seed=0):
-        self.cluster, self.calls = Cluster(), []
+        self.cluster, self.calls = Cluster(forks=mock.Mock()), []
         self.record = self.cluster.agents["main"] = AgentRecord(self.cluster, "main", None)
         self.steps = self.record.steps
         self.features = ["replay"]

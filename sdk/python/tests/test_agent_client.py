@@ -68,6 +68,17 @@ class AgentClient(unittest.TestCase):
         self.assertEqual(self.requests[0].body, {"body": "hi", "subject": "say"})
         self.assertEqual(self.requests[-1].query["message"], "m1")
 
+    def test_a_fork_resends_only_with_a_plan_and_delivers_its_message(self):
+        plan = {"at": 2, "turns": [], "complete": True, "consent": "abc", "obstacle": None}
+        forked = {"agent": {"name": "chat/bob"}, "resent": 1, "message": "9"}
+        agent = self.serve(plan, forked, turn(result="hello"))
+        with self.assertRaises(prism.UsageError):
+            agent.fork("chat/bob", resend=True)
+        fork = agent.fork("chat/bob", message="hi", resend=agent.fork_plan(at=2))
+        self.assertEqual((fork.resent, fork.delivery.result()), (1, "hello"))
+        self.assertEqual([self.requests[1].body[it] for it in ("at", "resend", "consent")], [2, True, "abc"])
+        self.assertEqual(self.requests[2].route, "/api/v1/agents/chat%2Fbob/turns")
+
     def test_a_failed_turn_raises_its_error(self):
         agent = self.serve(turn(error={"code": "failed", "message": "no such key", "kind": "KeyError"}))
         with self.assertRaises(prism.TurnFailed) as raised:

@@ -68,9 +68,12 @@ function child<Output>(name: string): Child<Output> {
   return { name, result: (options) => join<Output>(name, options) };
 }
 
+export function budgetFields(limits: Budget | undefined): object | undefined {
+  return limits && { cpu_time: span(limits.cpuTime), wall_time: span(limits.wallTime), tokens: limits.tokens, cost: limits.cost };
+}
+
 function spawnAction<Handle>(fields: object, options: SpawnOptions, handle: (name: string) => Handle): Pending<Handle> {
-  const limits = options.budget;
-  const budget = limits && { cpu_time: span(limits.cpuTime), wall_time: span(limits.wallTime), tokens: limits.tokens, cost: limits.cost };
+  const budget = budgetFields(options.budget);
   return action("spawn", { ...fields, budget }, options, ({ name }: { name: string }) => handle(name));
 }
 

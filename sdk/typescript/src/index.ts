@@ -10,11 +10,13 @@ export { Client, type RemoteAgent, type RequestOptions } from "./client/agents.t
 export { AgentBlocked, type Delivery, type ResultOptions, TurnFailed } from "./client/delivery.ts";
 export type { FeedEvent } from "./client/events.ts";
 export type { Feed } from "./client/feed.ts";
+export type { ForkOptions, ForkPlan, RemoteFork } from "./client/forks.ts";
 export { checkpoint, db, directory } from "./directory.ts";
 export type { Duration } from "./duration.ts";
 export { ApiError, Cancelled, PermanentError, PrismError, Stopped, UsageError, ValueError } from "./errors.ts";
 export { StepCancelled, StepFailed, StepTimeout } from "./errors.ts";
 export { type Fiber, cleanup, fiber, race, timeout } from "./fibers.ts";
+export { type AdoptOptions, adopt, fork } from "./forks.ts";
 export { type Key, type WriteOptions, deleteKey, getKey, setKey, watchKey } from "./keys.ts";
 export type { ExternalOptions } from "./launch.ts";
 export { type Message, call, publish, receive, reply, replyError, send, subscribe, timer, unsubscribe } from "./messages.ts";

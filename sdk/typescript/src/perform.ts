@@ -18,7 +18,9 @@ export function define(label: string, fixed: boolean): void {
 /** Returns the field `defined` for a step that could repeat the effect of a function that it replaces. */
 export function defined({ session }: Scope, name: string): string[] | undefined {
   const { history, started } = session;
-  return started.fence > 1 && !history.sequences.has(name) ? [...functions, ...history.markers] : undefined;
+  // A fork's first run already has recorded steps.
+  const hasHistory = started.fence > 1 || history.sequences.size > 0;
+  return hasHistory && !history.sequences.has(name) ? [...functions, ...history.markers] : undefined;
 }
 
 /** Starts a call. Inside a step, the call ends with the attempt. */

@@ -36,7 +36,7 @@ export class Scope {
   writer: string | undefined;
   cleanup: boolean;
   /** The actor's turn that this code runs in. */
-  turn: (Turn & { state: ActorState; carried: CarriedCalls; edits: TurnEdits }) | undefined;
+  turn: (Turn & { state: ActorState; carried: CarriedCalls; edits: TurnEdits; adoptsState?: boolean }) | undefined;
   /** The default for steps that do not set this option. */
   onExhausted: "raise" | undefined;
   /** Whether this is the handler of a read-only call. */

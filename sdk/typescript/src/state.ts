@@ -50,6 +50,11 @@ export class ActorState {
     return { state, changes, commit };
   }
 
+  /** Whether this turn has changed the state. Throws `ValueError` if the state cannot be saved. */
+  hasChanged(): boolean {
+    return changesBetween(["state"], this.#snapshot.json, update(this.value, this.#snapshot, "state").json).length > 0;
+  }
+
   /** Returns a text that differs once the state does, or nothing while the state cannot be saved. */
   fingerprint(): string | undefined {
     try {

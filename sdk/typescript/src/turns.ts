@@ -107,6 +107,9 @@ export class TurnLoop {
       if (!method) throw new UsageError(`no method ${JSON.stringify(message.subject)}; use one of ${[...this.#methods.keys()].join(", ")}`);
       const result = await method(this.#state.value as never, (message.body ?? undefined) as never);
       edits.check();
+      if (this.#scope.turn?.adoptsState && this.#state.hasChanged()) {
+        throw new UsageError("this turn changed the state, which adopt would overwrite; change it in the fork, or pass { state: false }");
+      }
       return { result: resultFor(message, result) };
     } catch (error) {
       const cancelled = causes(error).find((cause) => cause instanceof Cancelled);

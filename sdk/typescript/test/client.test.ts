@@ -47,6 +47,17 @@ test("a request survives a connection that the server closes as it is reused", a
   assert.deepEqual(requests[2], requests[1]);
 });
 
+test("a fork resends only with a plan, and delivers its message", async (context) => {
+  const plan = { at: 2, turns: [], complete: true, consent: "abc", obstacle: null };
+  const forked = { agent: { name: "chat/bob" }, resent: 1, message: "9" };
+  const { ada, requests } = await serve(context, plan, forked, { items: [{ state: "COMPLETED", result: "Hi" }] });
+  await assert.rejects(ada.fork("chat/bob", { resend: true as never }), { name: "UsageError" });
+  const { delivery, resent } = await ada.fork("chat/bob", { message: "hello", resend: await ada.forkPlan({ at: 2 }) });
+  assert.deepEqual([resent, await delivery?.result()], [1, "Hi"]);
+  assert.deepEqual(JSON.parse(requests[1]?.body ?? ""), { name: "chat/bob", at: 2, message: { body: "hello" }, resend: true, consent: "abc" });
+  assert.match(requests[2]?.url ?? "", /chat%2Fbob\/turns\?message=9/);
+});
+
 test("a failed turn rejects with its error", async (context) => {
   const { ada } = await serve(context, { items: [{ state: "FAILED", error: { code: "step_failed", message: "no", kind: "RangeError" } }] });
   await assert.rejects(ada.message("7").result(), { name: "TurnFailed", code: "step_failed", kind: "RangeError" });

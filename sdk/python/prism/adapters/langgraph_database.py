@@ -15,6 +15,8 @@ from langgraph.checkpoint.sqlite import SqliteSaver
 from ..agents.directory import connect, directory
 from ..agents.scope import Scope, reading_scope
 from ..agents.session import Json, Session
+from ..agents.turns import TURN_FIBER
+from .langgraph_forks import FileOwners
 from .langgraph_objects import ObjectStore
 from .langgraph_outcomes import Outcomes
 from .langgraph_tables import TABLES, Tables
@@ -23,6 +25,7 @@ from .langgraph_undo import UndoLog
 from .langgraph_values import REFERENCE, add_serialized
 
 _opening = threading.Lock()
+_AFTER_ALL_TURNS = 1 << 62
 
 
 class Database:
@@ -46,6 +49,10 @@ class Database:
             self._convert()
         # The tasks of checkpoints up to this one may have recorded steps under an older SDK.
         self.converted_until: str = connection.execute("SELECT * FROM converted").fetchone()[0]
+        key = session.environ.get("PRISM_AGENT_KEY")
+        self._owners = FileOwners(connection, self.tables, session.started["name"], key)
+        if self._owners.is_new:
+            self._take_over()
         self._session, self._lock, self._turn = session, threading.RLock(), 0
         self.beginning = threading.Lock()
         # LangGraph saves some writes outside the context of their run.
@@ -65,6 +72,19 @@ class Database:
                 yield self
             finally:
                 self.connection.commit()
+
+    def _take_over(self) -> None:
+        if self._owners.has_changed:
+            # The other agent's turns can have the same numbers as this one's next turns.
+            self.undo.settle(_AFTER_ALL_TURNS)
+            self.outcomes.forget(f"{TURN_FIBER}/")
+        self._owners.claim()
+        self.connection.commit()
+
+    def stored_thread(self, thread: object) -> str:
+        """Return the thread that has the checkpoints for an ID. In a fork, it can be the original's."""
+        with self.transaction():
+            return self._owners.stored_thread(str(thread))
 
     def enter_turn(self, turn: int, scope: Scope) -> None:
         """Note the turn that the calling code runs in."""

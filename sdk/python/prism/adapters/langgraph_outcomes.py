@@ -76,6 +76,12 @@ class Outcomes:
         for (output,) in self._connection.execute("SELECT output FROM invocations WHERE type NOT NULL"):
             yield int(output)
 
+    def forget(self, prefix: str) -> None:
+        """Delete the outcomes in a fiber, so that new invocations with the same names run."""
+        self._query("DELETE FROM invocations WHERE instr(name, ?) = 1", prefix)
+        self._query("DELETE FROM failures WHERE instr(step, ?) = 1", prefix)
+        self._query("UPDATE unfinished SET name = '' WHERE instr(name, ?) = 1", prefix)
+
     def prune(self, current: str, kept_since: Mapping[str, int]) -> None:
         """Delete what no replay can reach, once the program has come to the step `current`."""
         if "@" in current:

@@ -51,6 +51,7 @@ class PrismSaver(BaseCheckpointSaver[str]):
         self._open()
 
     def get_tuple(self, config: RunnableConfig) -> CheckpointTuple | None:
+        config = self._stored(config)
         key = _key(config)
         if run := RUN.get():
             run.namespaces.add(key.namespace)
@@ -69,6 +70,7 @@ class PrismSaver(BaseCheckpointSaver[str]):
         return found._replace(pending_writes=writes)
 
     def list(self, config: RunnableConfig | None, **options: Any) -> Iterator[CheckpointTuple]:
+        config = self._stored(config) if config else None
         if config and (run := RUN.get()):
             run.namespaces.add(_key(config).namespace)
         with self._open().transaction() as database:
@@ -83,6 +85,7 @@ class PrismSaver(BaseCheckpointSaver[str]):
     def put(
         self, config: RunnableConfig, checkpoint: Any, metadata: Any, new_versions: Any
     ) -> RunnableConfig:
+        config = self._stored(config)
         key = _key(config, checkpoint["id"])
         with self._open().transaction() as database:
             if not _is_undone(database, RUN.get()):
@@ -95,7 +98,7 @@ class PrismSaver(BaseCheckpointSaver[str]):
     def put_writes(
         self, config: RunnableConfig, writes: Sequence[tuple[str, Any]], task_id: str, task_path: str = ""
     ) -> None:
-        channels = {channel for channel, _ in writes}
+        config, channels = self._stored(config), {channel for channel, _ in writes}
         if channels - {RESUME} and (edits := current().session.attribute_edits):
             edits.note_node_end()
         with self._open().transaction() as database:
@@ -111,7 +114,8 @@ class PrismSaver(BaseCheckpointSaver[str]):
         save()
 
     def delete_thread(self, thread_id: str) -> None:
-        self._open().delete_thread(str(thread_id))
+        database = self._open()
+        database.delete_thread(database.stored_thread(thread_id))
         save()
 
     def get_next_version(self, current: str | None, channel: None) -> str:
@@ -137,6 +141,13 @@ class PrismSaver(BaseCheckpointSaver[str]):
 
     def _open(self) -> Database:
         return open_database(self._file)
+
+    def _stored(self, config: RunnableConfig) -> RunnableConfig:
+        names = config["configurable"]
+        thread = self._open().stored_thread(names["thread_id"])
+        if thread == str(names["thread_id"]):
+            return config
+        return {**config, "configurable": {**names, "thread_id": thread}}
 
     def _values(self, database: Database) -> SharingSerializer:
         return SharingSerializer(database.objects, self.serde)

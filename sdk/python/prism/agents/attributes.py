@@ -56,6 +56,12 @@ class Attributes:
                 update.rebuilt[name] = edit.kept
         return update
 
+    def changed(self) -> list[str]:
+        """Return the attributes that this turn has changed. The first update also has unchanged ones."""
+        names = {change["path"][0] for change in self.update().changes}
+        initial = {name: value for name, value in self._initial.items() if name not in self.saved}
+        return sorted(name for name in names if name not in initial or self.stored(name) != initial[name])
+
     def commit(self, update: StateUpdate) -> None:
         """Continue from an update that Prism has stored."""
         apply_changes(self.saved, update.changes)

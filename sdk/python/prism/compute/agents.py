@@ -12,6 +12,7 @@ from ..agents.policy import Duration, span
 from ..errors import AgentBlocked, ApiError, TurnFailed, UsageError
 from .client import POLL_SECONDS, Client
 from .feed import Feed
+from .forks import ForkPlan, RemoteFork, resend_fields
 
 Json = dict[str, Any]
 _BLOCKED = ("PARKED", "PAUSED", "FAILED")
@@ -79,6 +80,40 @@ class RemoteAgent:
         feed = Feed(self._client, f"{self._route}/feed", last_event_id)
         await feed._connect()
         return feed
+
+    @Method
+    async def fork_plan(self, *, at: int | None = None) -> ForkPlan:
+        """List the messages and effects after turn `at`, which a fork with `resend` would repeat."""
+        view = await self._client.call("GET", f"{self._route}/fork", at=at)
+        return ForkPlan._make(map(view.get, ForkPlan._fields))
+
+    @Method
+    async def fork(
+        self,
+        name: str,
+        *,
+        at: int | None = None,
+        message: object = None,
+        subject: str | None = None,
+        resend: ForkPlan | None = None,
+        keep_triggers: bool = False,
+        idempotency_key: str | None = None,
+    ) -> RemoteFork:
+        """Start a new agent with the state and files after turn `at`, by default the last one.
+
+        `resend` accepts the effects of a `fork_plan`, and gives the fork those messages before `message`.
+        """
+        fields: Json = {"name": name, "at": at, "keep_triggers": keep_triggers}
+        if resend is not None:
+            fields.update(resend_fields(resend, at))
+        if message is not None or subject is not None:
+            fields["message"] = {"body": message, "subject": subject}
+        view = await self._client.call(
+            "POST", f"{self._route}/fork", fields, idempotency_key=_checked(idempotency_key)
+        )
+        fork = RemoteAgent(view["agent"]["name"], self._client)
+        delivery = fork.message(view["message"]) if view.get("message") else None
+        return RemoteFork(fork, delivery, view["resent"])
 
     async def _poll_call(self, id: str, seconds: float, until_blocked: bool) -> Json:
         return await self._call_view("GET", f"calls/{quote(id, safe='')}", None, seconds, until_blocked)

@@ -12,7 +12,7 @@ from .records import AgentRecord, Step, Timer, check_name, failure, millis
 
 KINDS = (
     *("sleep", "command", "job", "sweep", "send", "publish", "subscribe", "unsubscribe", "receive", "call"),
-    *("reply", "approval", "spawn", "join", "cancel", "timer", "get", "set", "watch"),
+    *("reply", "approval", "spawn", "join", "cancel", "timer", "get", "set", "watch", "fork", "adopt"),
 )
 # These errors depend on other agents, so the journal records them.
 _RECORDED = ("not_found", "wrong_state", "conflict", "circular_call")
@@ -76,7 +76,11 @@ def _immediate(agent: AgentRecord, step: Step) -> Any:
         return {"delivered": mailbox.reply(agent, action)}
     if kind == "spawn":
         return {"name": _spawn(agent, action)}
-    if kind == "subscribe":
+    if kind == "fork":
+        return {"name": cluster.forks.fork_self(agent, action)}
+    if kind == "adopt":
+        cluster.forks.adopt(agent, action)
+    elif kind == "subscribe":
         agent.topics.add(action["topic"])
     elif kind == "unsubscribe":
         agent.topics.discard(action["topic"])

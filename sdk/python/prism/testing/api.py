@@ -68,7 +68,7 @@ def _start(agent: AgentRecord, body: Json) -> Json:
         "fence": agent.fence,
         "input": agent.input,
         "cancelled": agent.phase == "CANCELLING",
-        "features": ["replay", "queries", "turns"],
+        "features": ["replay", "queries", "turns", "forks"],
         "stashes": agent.stashes,
         "queries": agent.queries,
         "open_steps": [step.view() for step in agent.steps.values() if not step.is_final],

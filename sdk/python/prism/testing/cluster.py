@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import time
 from contextlib import suppress
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from ..agents.session import Json
 from ..errors import ApiError
 from . import actions, mailbox
 from .records import AgentRecord, Call, Step, check_name, failure
+
+if TYPE_CHECKING:
+    from .forks import Forks
 
 _GRACE_MS = 30_000
 
@@ -17,7 +20,8 @@ _GRACE_MS = 30_000
 class Cluster:
     """The state that servers would hold. `now` is in Unix milliseconds."""
 
-    def __init__(self) -> None:
+    def __init__(self, forks: Forks) -> None:
+        self.forks = forks
         self.now = round(time.time() * 1000)
         self.agents: dict[str, AgentRecord] = {}
         self.calls: dict[str, Call] = {}

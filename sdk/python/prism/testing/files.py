@@ -6,6 +6,10 @@ import os
 import shutil
 from contextlib import suppress
 from pathlib import Path
+from typing import Union
+
+# The mode of each relative path, with a file's contents or a link's target. A version never changes.
+SavedFiles = dict[Path, tuple[int, Union[bytes, str, None]]]
 
 
 class Directory:
@@ -13,24 +17,25 @@ class Directory:
 
     def __init__(self, path: Path) -> None:
         self.path = path
-        # The mode of each entry, with a file's contents or a link's target.
-        self._saved: dict[Path, tuple[int, bytes | str | None]] = {}
+        self.saved: SavedFiles = {}
         path.mkdir()
 
     def save(self) -> None:
-        self._saved = {}
+        self.saved = {}
         for path in sorted(self.path.rglob("*")):
+            name = path.relative_to(self.path)
             with suppress(FileNotFoundError):  # A parallel step has deleted it.
                 if path.is_symlink():
-                    self._saved[path] = 0, os.readlink(path)
+                    self.saved[name] = 0, os.readlink(path)
                 elif path.is_dir() or path.is_file():
-                    self._saved[path] = path.stat().st_mode, None if path.is_dir() else path.read_bytes()
+                    self.saved[name] = path.stat().st_mode, None if path.is_dir() else path.read_bytes()
 
     def restore(self) -> None:
         """Recreate all files, because a killed run's threads still hold locks on the old ones."""
         shutil.rmtree(self.path)
         self.path.mkdir()
-        for path, (mode, content) in self._saved.items():
+        for name, (mode, content) in self.saved.items():
+            path = self.path / name
             if content is None:
                 path.mkdir()
             elif isinstance(content, str):

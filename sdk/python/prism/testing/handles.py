@@ -228,6 +228,15 @@ class AgentHandle:
                 program.removed = labels
                 simulation.restart(agent)
 
+    def fork(
+        self, name: str, *, at: int | None = None, code: Code | None = None, keep_triggers: bool = False
+    ) -> AgentHandle:
+        """Start a new agent with the state and files after turn `at`, and optionally with new code."""
+        entry = entry_of(code) if code else None
+        with operation(self._simulation):
+            fork = self._agent.cluster.forks.fork(self._agent, name, at, entry, keep_triggers)
+        return AgentHandle(self._simulation, fork)
+
     def cancel(self) -> None:
         """Cancel the agent and its descendants."""
         with operation(self._simulation):

@@ -240,7 +240,10 @@ def stash(agent: AgentRecord, body: Json) -> None:
         apply_changes(state, body["changes"])
         if (size := len(dumps(state))) > VALUE_BYTES_MAX:
             raise ApiError("too_large", f"the state has {size} bytes; keep data above 16 MiB in a file")
-    if "turn" in body:
+    ends_turn = "turn" in body and turns.open_message(agent)
+    if ends_turn:
+        if "error" not in body["turn"]:
+            agent.cluster.forks.check_adoption(agent)
         turns.end(agent, body["turn"])
     for step in [step for step in agent.steps.values() if step.name.startswith(prefix)]:
         if step.is_final and not (step.undelivered or step.name in (prefix, *body.get("keep", ()))):
@@ -249,3 +252,5 @@ def stash(agent: AgentRecord, body: Json) -> None:
     agent.stashes = {fiber: saved for fiber, saved in agent.stashes.items() if not fiber.startswith(prefix)}
     agent.stashes[body["fiber"]] = {"number": body["number"], "state": state}
     agent.progressed = True
+    if ends_turn:
+        agent.cluster.forks.end_turn(agent, body["fiber"], succeeded="error" not in body["turn"])

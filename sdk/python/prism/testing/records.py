@@ -202,6 +202,9 @@ class AgentRecord:
     # The `receive` whose message starts the next turn, and the finished turns.
     turn_receive: str | None = None
     turns: list[TurnInfo] = field(default_factory=list)
+    # A fork continues the numbers of its original's turns.
+    is_fork: bool = False
+    turns_before: int = 0
     mailbox: list[Message] = field(default_factory=list)
     methods: Json = field(default_factory=dict)
     queries: list[str] = field(default_factory=list)
@@ -210,6 +213,10 @@ class AgentRecord:
     # The attempt and text of each step's stream, oldest first.
     streams: dict[str, tuple[int, bytearray]] = field(default_factory=dict)
     usage: dict[str, float] = field(default_factory=lambda: {"tokens": 0, "cost": 0})
+
+    @property
+    def last_turn(self) -> int:
+        return self.turns_before + len(self.turns)
 
     @property
     def is_finished(self) -> bool:

@@ -16,6 +16,7 @@ from . import api, recovery, turns
 from .cluster import Cluster
 from .errors import Stuck, Unsupported
 from .files import Directory
+from .forks import Forks
 from .peers import StubNetwork
 from .process import Process, Request
 from .records import AgentRecord, Step, label_of
@@ -41,7 +42,7 @@ class Simulation:
     """Agents' threads call `submit` and `retract`. The other methods belong to the test's thread."""
 
     def __init__(self, timeout: float) -> None:
-        self.cluster, self.stubs, self.lock = Cluster(), Stubs(), threading.RLock()
+        self.cluster, self.stubs, self.lock = Cluster(Forks(self)), Stubs(), threading.RLock()
         self.programs: dict[AgentRecord, Program] = {}
         self.processes: dict[AgentRecord, Process] = {}
         # The label of a step, and the moment at which to kill its process.
@@ -116,6 +117,9 @@ class Simulation:
         moment = "during" if call == "finish" else "before" if call == "step" and not known else ""
         if self._crash(process, name, moment):
             return None
+        is_copied = "turn" in body if call == "stash" else "fork" in body and not known
+        if is_copied and not agent.writer():
+            program.directory.save()
         try:
             reply = api.serve(agent, call, body)
         except ApiError as error:
@@ -123,7 +127,7 @@ class Simulation:
         except Unsupported as error:
             self._problem = self._problem or error
             return None
-        if reply is not None and call in _SAVING_CALLS and not agent.writer():
+        if reply is not None and call in _SAVING_CALLS and not (is_copied or agent.writer()):
             program.directory.save()
         if reply is not None and call == "stash" and self.apply_upgrade(agent):
             return None

@@ -29,7 +29,7 @@ def end(agent: AgentRecord, outcome: Json) -> None:
     steps = [label_of(name) for name in agent.steps if name.startswith(prefix) and name != agent.turn_receive]
     agent.turns.append(
         TurnInfo(
-            number=len(agent.turns) + 1,
+            number=agent.last_turn + 1,
             state="FAILED" if error else "COMPLETED",
             body=message.body,
             result=outcome.get("result"),

@@ -8,6 +8,7 @@ import type { ServerOptions, ServerRequest } from "../transport.ts";
 import { plain } from "../values.ts";
 import { AgentBlocked, type Blocked, Delivery, POLL_MS, type Poll, type Progress } from "./delivery.ts";
 import { Feed, type FollowOptions } from "./feed.ts";
+import { type ForkOptions, type ForkPlan, type RemoteFork, forkFields } from "./forks.ts";
 import { Gateway } from "./gateway.ts";
 
 const BLOCKED = ["PARKED", "PAUSED", "FAILED"];
@@ -80,6 +81,19 @@ export class RemoteAgent {
   /** Follows the feed of an existing agent, from the start of its current turn or after an event. */
   follow(options: FollowOptions = {}): Feed {
     return new Feed(this.#gateway, `${this.#route}/feed`, options);
+  }
+
+  /** Lists the messages and effects after the turn `at`, which a fork with `resend` would repeat. */
+  forkPlan({ at, signal }: { at?: number; signal?: AbortSignal } = {}): Promise<ForkPlan> {
+    return this.#gateway.json({ route: `${this.#route}/fork`, query: { at: at?.toString() }, signal });
+  }
+
+  /** Starts a new agent with the state and files that this one had after a turn. */
+  async fork<Result = unknown>(name: string, options: ForkOptions = {}): Promise<RemoteFork<Result>> {
+    const request = this.#post("fork", forkFields(name, options), options);
+    const view = await this.#gateway.json<{ agent: { name: string }; message: string | null; resent: number }>(request);
+    const agent = new RemoteAgent(this.#gateway, view.agent.name);
+    return { agent, delivery: view.message ? agent.message<Result>(view.message) : undefined, resent: view.resent };
   }
 
   #post(route: string, fields: object, { idempotencyKey = randomUUID(), signal }: RequestOptions): ServerRequest {

@@ -3,6 +3,7 @@
 import { describe } from "../errors.ts";
 import type { Json } from "../values.ts";
 import { Unsupported } from "./errors.ts";
+import { adoptFork, forkSelf } from "./forks.ts";
 import { type ActionFields, type AgentRecord, type Outcome, Refusal, type StepRecord } from "./records.ts";
 import { type World, failure, length } from "./world.ts";
 
@@ -46,6 +47,8 @@ export const ACTIONS: Record<string, Performer> = {
     if (!/^[a-z0-9-]{1,63}$/.test(name)) throw new Refusal("invalid", `invalid name ${name}; use up to 63 of a-z, 0-9 and -`);
     return { name: world.create(`${agent.name}/${name}`, code, input, agent).name };
   },
+  fork: forkSelf,
+  adopt: adoptFork,
   join(world, agent, action, step) {
     const other = world.find(action.agent);
     return other.finished ? void world.conclude(agent, step, world.joinOutcome(other)) : undefined;

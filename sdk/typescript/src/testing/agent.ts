@@ -12,6 +12,7 @@ import { type StepState, resultOf } from "../wire.ts";
 import { answerApproval } from "./actions.ts";
 import type { Clock } from "./clock.ts";
 import { AgentFailed, Stuck } from "./errors.ts";
+import { forkAgent } from "./forks.ts";
 import { type AgentRecord, type AgentState, type Outcome, type RecordedTurn, lastLabel } from "./records.ts";
 import { type Decision, resume } from "./resume.ts";
 import { type World, failure } from "./world.ts";
@@ -169,6 +170,17 @@ export class TestAgent<Output = unknown, Results extends Record<string, unknown>
       if (!open[0] || open[1]) throw new UsageError(`agent ${this.name} has ${open.length} matching approvals; give the id of one`);
       answerApproval(this.#world, this.#record, open[0], outcome, comment);
     });
+  }
+
+  /** Starts a new agent with the state and files after the turn `at`, and optionally with new code. */
+  async fork(
+    name: string,
+    { code, ...options }: { at?: number; code?: Program<never, unknown, unknown>; keepTriggers?: boolean } = {},
+  ): Promise<TestAgent<Output, Results>> {
+    await this.#clock.settle();
+    const record = forkAgent(this.#world, this.#record, name, { ...options, entry: code?.entry });
+    await this.#clock.settle();
+    return new TestAgent(this.#world, this.#clock, record);
   }
 
   cancel(): Promise<void> {

@@ -3,6 +3,7 @@
 import type { Entry } from "../program.ts";
 import type { Json } from "../values.ts";
 import { type Stash, type StepView, isFinished } from "../wire.ts";
+import type { ForkPoint } from "./forks.ts";
 import type { Run } from "./run.ts";
 
 const STEPS_MAX = 10_000;
@@ -38,6 +39,8 @@ export interface ActionFields {
   input?: Json;
   budget?: object;
   agent: string;
+  fork: string;
+  state?: boolean;
   every: string | null;
   key: string;
   value?: Json;
@@ -115,6 +118,13 @@ export class AgentRecord {
   readonly turns: RecordedTurn[] = [];
   /** The results of the added steps that an operator has skipped, by their shapes. */
   readonly skipped = new Map<string, Json | undefined>();
+  readonly points = new Map<number, ForkPoint>();
+  isFork = false;
+  /** A fork continues the numbers of its original's turns. */
+  turnsBefore = 0;
+  /** The forks that the open turn has created, and the one that it has adopted. */
+  turnForks: AgentRecord[] = [];
+  adoption: { fork: AgentRecord; state: boolean } | undefined;
   entry: Entry;
   /** The next code, until the open turn ends. */
   upgrade: Entry | undefined;
@@ -150,6 +160,10 @@ export class AgentRecord {
     this.parent = parent;
     this.type = parent?.type;
     this.key = parent?.key;
+  }
+
+  get lastTurn(): number {
+    return this.turnsBefore + this.turns.length;
   }
 
   get finished(): boolean {

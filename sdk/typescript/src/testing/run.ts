@@ -26,7 +26,7 @@ interface Request {
   added?: boolean;
 }
 
-const FEATURES = ["replay", "queries", "turns"];
+const FEATURES = ["replay", "queries", "turns", "forks"];
 
 function view({ name, kind, state, attempt, effect_key, result, error, started, finished, sequence }: StepRecord): StepView {
   return { name, kind, state, attempt, effect_key, result, error, started, finished, sequence };
@@ -180,6 +180,7 @@ export class Run implements Transport {
 
   #step(request: StepRequest, isSkipped: boolean): StepView | undefined {
     if (!this.#agent.steps.has(request.name) && this.#crashes(request.name, "before")) return undefined;
+    if ("fork" in request && !this.#agent.steps.has(request.name) && !this.#save()) return undefined;
     const patch = request.patch ? !this.#replay.hasOlderHistory(request.name) : undefined;
     const step = begin(this.#world, this.#agent, request, isSkipped ? skippedResult(this.#agent, request) : patch);
     if (request.turn) this.#agent.turnStep = this.#agent.steps.get(request.name);

@@ -1,0 +1,62 @@
+"""Tests a LangGraph thread in the forks of an actor."""
+
+# needs: frameworks
+
+from graphs import Model, actor, assistant, say, texts
+from test_runner import Case
+
+import prism
+
+GRAPH = assistant(Model(answer=lambda messages: f"re {messages[-1].content}"))
+
+
+def chat(text, thread="main"):
+    config = {"configurable": {"thread_id": thread}}
+    if text != "history":
+        assert say(GRAPH, text, config) == f"re {text}"
+    return texts(GRAPH, config)[::2]
+
+
+class Chooser(prism.Actor):
+    @prism.on_message
+    def chat(self, text: str) -> list[str]:
+        return chat(text, prism.info().name)
+
+    @prism.method
+    def explore(self, before: str) -> None:
+        if before:
+            chat(before, prism.info().name)
+        fork = self.at(prism.fork("a"))
+        fork.chat("first")
+        fork.chat("second")
+        prism.adopt(fork)
+
+
+class Forks(Case):
+    def test_a_fork_continues_the_thread_from_its_turn(self):
+        agent = self.runner.start(actor(chat))
+        for text in ("one", "two"):
+            agent.call("chat", text)
+        self.assertEqual(agent.fork("other", at=1).call("chat", "new"), ["one", "new"])
+        self.assertEqual(agent.call("chat", "history"), ["one", "two"])
+
+    def test_a_thread_named_after_the_key_continues_in_forks_of_forks(self):
+        code = actor(lambda text: chat(text, f"user-{prism.info().key}"))
+        agent = self.runner.start(code, type="chat", key="ada")
+        agent.call("chat", "one")
+        fork = agent.fork("chat/ada-2")
+        self.assertEqual(fork.call("chat", "history"), ["one"])
+        fork.call("chat", "two")
+        fork.replay()
+        self.assertEqual(fork.fork("chat/bob").call("chat", "three"), ["one", "two", "three"])
+
+    def test_a_turn_after_an_adoption_does_not_get_the_output_of_the_forks_turn(self):
+        agent = self.runner.start(Chooser)
+        agent.call("explore", {"before": ""})
+        self.assertEqual(agent.call("chat", "third"), ["first", "second", "third"])
+
+    def test_a_fork_does_not_get_the_output_of_its_parents_open_turn(self):
+        agent = self.runner.start(Chooser)
+        agent.call("chat", "one")
+        agent.call("explore", {"before": "two"})
+        self.assertEqual(agent.call("chat", "history"), ["one", "two", "first", "second"])

@@ -13,6 +13,7 @@ import "./pages/builds.js";
 import "./pages/sandboxes.js";
 import "./pages/agents.js";
 import "./pages/conversations.js";
+import "./pages/forks.js";
 import "./pages/pools.js";
 import "./pages/live.js";
 import "./pages/administration.js";

@@ -84,3 +84,10 @@ fn the_adapters_support_older_framework_versions() {
 fn a_typescript_replay_prints_only_new_lines() {
     run("replayed_output");
 }
+
+#[test]
+#[long]
+#[needs(root, typescript)]
+fn a_typescript_actor_adopts_its_best_fork_and_both_clients_fork_it() {
+    run("forks");
+}

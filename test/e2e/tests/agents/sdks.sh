@@ -73,3 +73,15 @@ external() {
     agent send remote hello; wait $second
     same "$(< second.out)" hello; has remote result hello; same "$(effects)" step
 }
+
+forks() {
+    start_with_node
+    write_typescript chooser; agent run programs/chooser.yaml --detach
+    same "$(agent send chooser 'a bb' --wait) $(agent send chooser 'ccc d' --wait)" '" bb" "bb bbccc"'
+    client() { (cd programs; PRISM_API=$(context api) PRISM_TOKEN=$(context token) "$@"); }
+    same "$(client $node/bin/node --input-type=module -e 'import { Client } from "prism-runtime";
+        const { delivery } = await new Client().agent("chooser").fork("second", { at: 1, message: "e" });
+        console.log(await delivery.result());')" 'bb bbe'
+    same "$(client env PYTHONPATH="$repo/sdk/python" python3 -B -c 'import prism; agent = prism.Client().agent("chooser")
+print(agent.fork("third", message="f", resend=agent.fork_plan(at=1)).delivery.result())')" 'bb+ccc bbcccf'
+}

@@ -6,7 +6,6 @@ use prism_api::agent::{AgentForked, AgentView, ForkBody, ForkPlan, LaterTurn, St
 use prism_api::{Op, Role, routes};
 
 use super::{agent_url, fetch_agent, send, subpage};
-use crate::pages::model_calls::cells::counted;
 use crate::ui::{Cell, Column, Table};
 use crate::{FormData, PageContext, PageError, PageResult, format};
 
@@ -130,7 +129,7 @@ fn effects(cx: &PageContext, turns: &[LaterTurn]) -> Table {
             turn.from.as_ref().map(|sender| format!("from {sender}")),
             turn.state.is_none().then(|| "in progress".to_owned()),
             (!turn.resent).then(|| "not resent".to_owned()),
-            (turn.unlisted_steps > 0).then(|| counted(turn.unlisted_steps.into(), "unlisted step")),
+            (!turn.complete).then(|| "some steps are not listed".to_owned()),
         ];
         let row = vec![
             Cell::count(turn.number),

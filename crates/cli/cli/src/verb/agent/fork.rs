@@ -177,6 +177,9 @@ async fn report(
 
 fn summary(forked: &AgentForked) -> String {
     let fork = &forked.agent;
+    if !forked.created {
+        return format!("fork {} already exists and is {}", fork.name, fork.state);
+    }
     let origin = show::origin(fork).map_or_else(String::new, |it| format!(" from {it}"));
     let mail = match u64::from(forked.resent) + u64::from(forked.message.is_some()) {
         0 => "it waits for a message".to_owned(),

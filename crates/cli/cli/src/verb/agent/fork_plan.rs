@@ -98,6 +98,8 @@ fn turn_lines(turn: &LaterTurn) -> Vec<String> {
     if turn.unlisted_steps > 0 {
         let steps = human::plural(turn.unlisted_steps.into(), "unlisted step");
         lines.push(format!("    {steps}"));
+    } else if !turn.complete {
+        lines.push("    some unlisted steps".to_owned());
     }
     lines.extend(turn.effects.iter().map(|effect| {
         let input = effect.preview.as_deref().unwrap_or_default();
@@ -137,6 +139,7 @@ mod tests {
         };
         let turn = LaterTurn {
             effects: vec![effect],
+            complete: true,
             unlisted_steps: 0,
             ..LaterTurn::sample()
         };

@@ -4,6 +4,7 @@
 
 mod forks;
 mod a2a_calls;
+mod coding;
 mod python;
 mod replay;
 mod sdks;

@@ -135,6 +135,7 @@ pub const TOOLS: &[Tool] = &[
         .also("java jshell R gofmt ffprobe fc-* perl").includes(&["chromium", "curl", "nginx", "node", "postgres", "redis", "sqlite3"]),
     Tool::installed("mmdebstrap", "mmdebstrap apt-get").also("apt* dpkg* gpgv perl fakeroot fakechroot"),
     Tool::for_long_tier("a2a_sdks", "/opt/prism-test/a2a/python/bin/python /opt/prism-test/a2a/node/node_modules").includes(&["node26"]),
+    Tool::for_long_tier("acp_agent", "/opt/prism-test/acp/node_modules").includes(&["node26"]),
     Tool::for_long_tier("bench_peers", "haproxy parallel sshd wrk /opt/prism-test/tools/bin/nomad").also("perl /opt/prism-test/restate"),
     Tool::for_long_tier("build_fixtures", "/opt/prism-test/builds"),
     Tool::for_long_tier("buildah", "/opt/prism-test/builders/bin/buildah"),

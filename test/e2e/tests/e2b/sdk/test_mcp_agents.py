@@ -81,7 +81,7 @@ async def test_another_connection_picks_up_a_long_call(answer, state, total):
             if json.loads(prismctl("agent approvals -o json"))["items"]:
                 break
             assert (await call(client, "get_agent_call", wait_seconds=1, **same_call))["state"] == "WAITING"
-    prismctl(f"agent {answer} counter/{answer}")
+    prismctl(f"agent approve counter/{answer}" + " --deny" * (answer == "deny"))
     async with connect("stdio") as client:
         assert (await call(client, "get_agent_call", fails=state == "FAILED", **same_call))["state"] == state
         assert (await call(client, "agent_counter_add", key=answer, input={"amount": 0}))["result"] == total

@@ -72,7 +72,7 @@ class CallAttempts:
                 return {"refusal": vars(failure)}
             # An internal error is the server's answer, so a search could add nothing.
             if not failure.is_transient or (failure.code == "peer_error" and not may_resend):
-                self._fail(failure.code, failure.message)
+                self._fail(failure.code, f"{failure.message}; the agent may have acted on the message")
             self._retry(attempt, failure, deadline)
         return {"reply": snapshot} if snapshot["state"] == "completed" else {"task": snapshot["task"]}
 
@@ -125,12 +125,12 @@ class CallAttempts:
             return snapshot
         if state == "canceled" and is_late:
             self._fail("timeout", f"{name} did not finish within {self._timeout:g}s, and was cancelled")
+        reason = self._peer.quote(" ".join(part.get("text") or "" for part in snapshot["message"]))
         if state in FAILED_STATES:
-            reason = self._peer.quote(" ".join(part.get("text") or "" for part in snapshot["message"]))
             self._fail(state, f"{name} ended as {state}{reason and ': '}{reason}")
         if self._network.now() >= deadline + _CANCEL_SECONDS:
             self._fail("abandoned", f"{name} did not finish in time, and has not stopped")
-        self._wait(attempt, f"{name} is {state}", deadline)
+        self._wait(attempt, f"{name} is {state}{reason and ': '}{reason}", deadline)
 
     def _is_new(self, route: Json, snapshot: Json) -> bool:
         """A task can still show the question that the message has answered."""

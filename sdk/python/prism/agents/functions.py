@@ -16,6 +16,6 @@ def define(function: str, name: str | None = None) -> None:
 def declare(session: Session, request: Json) -> None:
     """Add the list to the request for a new step."""
     # A fork's first run already has recorded steps.
-    has_history = session.started["fence"] > 1 or session.history.sequences
-    if session.replays and has_history and request["name"] not in session.history.sequences:
+    has_history = session.replays and (session.started["fence"] > 1 or session.history.sequences)
+    if has_history and request["name"] not in session.history.sequences:
         request["defined"] = [*_defined, *session.history.sdk_labels]

@@ -105,7 +105,9 @@ export class CallAttempts {
       const failure = failureOf(error);
       if (failure.isUnsent && attempt.attempt === 1 && !(mayResend && failure.isTransient)) return { refusal: failure };
       // An internal error is the server's answer, so a search could add nothing.
-      if (!failure.isTransient || (failure.code === "peer_error" && !mayResend)) fail(failure.code, failure.message);
+      if (!failure.isTransient || (failure.code === "peer_error" && !mayResend)) {
+        fail(failure.code, `${failure.message}; the agent may have acted on the message`);
+      }
       return this.#retry(attempt, failure, deadline);
     }
   }
@@ -152,12 +154,10 @@ export class CallAttempts {
     const { state } = snapshot;
     if (state === "completed") return snapshot;
     if (state === "canceled" && isLate) fail("timeout", `${name} did not finish within ${timeoutMs / 1000}s, and was cancelled`);
-    if (FAILED_STATES.includes(state)) {
-      const reason = peer.quote(snapshot.message.map(({ text }) => text ?? "").join(" "));
-      fail(state as A2AErrorCode, `${name} ended as ${state}${reason && ": "}${reason}`);
-    }
+    const reason = peer.quote(snapshot.message.map(({ text }) => text ?? "").join(" "));
+    if (FAILED_STATES.includes(state)) fail(state as A2AErrorCode, `${name} ended as ${state}${reason && ": "}${reason}`);
     if (this.#now() >= deadline + CANCEL_MS) fail("abandoned", `${name} did not finish in time, and has not stopped`);
-    return this.#wait(attempt, `${name} is ${state}`, deadline);
+    return this.#wait(attempt, `${name} is ${state}${reason && ": "}${reason}`, deadline);
   }
 
   /** A task can still show the question that the message has answered. */

@@ -143,7 +143,8 @@ function decode(peer: PeerAddress, { status, body, retryAfter = "" }: HttpRespon
   if (status < 300 && !reply) throw new PeerFailure("unreachable", `${peer.url} sent no JSON object`, { isTransient: true });
   if (status < 300 && reply && !reply.error) return reply;
   const error = isObject(reply?.error) ? reply.error : (reply ?? {});
-  const message = `${peer.url} answered with ${status >= 300 ? `HTTP ${status}` : "an error"}: ${peer.quote(optionalText(error.message) ?? body)}`;
+  const text = peer.quote(optionalText(error.message) ?? body);
+  const message = `${peer.url} answered with ${status >= 300 ? `HTTP ${status}` : "an error"}: ${text}`;
   const retryAfterMs = /^\d{1,9}$/.test(retryAfter) ? Number(retryAfter) * 1000 : 0;
   if ([401, 403].includes(status)) throw new PeerFailure("denied", `${message}; check the token and the network rules`, { isUnsent: true });
   if ([408, 429].includes(status)) throw new PeerFailure("unreachable", message, { isTransient: true, isUnsent: true, retryAfterMs });

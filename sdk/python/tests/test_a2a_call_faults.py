@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import io
 import socket
+import threading
 import unittest
 from unittest import mock
 
@@ -246,3 +247,14 @@ class Faults(unittest.TestCase):
             url = f"http://127.0.0.1:{silent.getsockname()[1]}"
             PeerNetwork().exchange(HttpRequest(url, {}, b"{}", 1, None))
         self.assertEqual((caught.exception.is_transient, caught.exception.is_unsent), (True, False))
+
+    def test_a_refusal_is_read_although_the_server_has_cut_off_the_upload(self):
+        def refuse():
+            with server.accept()[0] as connection:
+                connection.recv(1024)
+                connection.sendall(b"HTTP/1.1 413 Too Large\r\ncontent-length: 0\r\n\r\n")
+
+        with socket.create_server(("127.0.0.1", 0)) as server:
+            threading.Thread(target=refuse, daemon=True).start()
+            request = HttpRequest(f"http://127.0.0.1:{server.getsockname()[1]}", {}, bytes(8 << 20), 60, None)
+            self.assertEqual(PeerNetwork().exchange(request).status, 413)

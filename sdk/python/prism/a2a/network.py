@@ -70,9 +70,10 @@ class PeerNetwork:
         try:
             wire.settimeout(None)
             target = (url.path or "/") + (url.query and f"?{url.query}")
-            connection.request(
-                "GET" if request.body is None else "POST", target, request.body, request.headers
-            )
+            method = "GET" if request.body is None else "POST"
+            # A server can refuse a large request and close the connection before it has read the body.
+            with suppress(ConnectionError, ssl.SSLError):
+                connection.request(method, target, request.body, request.headers)
             response = connection.getresponse()
             body = response.read(BODY_BYTES_MAX + 1)
             if len(body) > BODY_BYTES_MAX:

@@ -86,3 +86,27 @@ fn a_stage_is_cached_until_a_file_of_its_python_environment_changes() {
         assert_eq!(states(&run), [state]);
     }
 }
+
+#[test]
+fn a_stage_fails_in_the_task_that_does_not_write_its_output() {
+    let env = TestEnv::new();
+    let text = "\
+pipeline: p
+stages:
+  - job: count
+    map: {lines: [x, y]}
+    command: test {item} = y || touch {item}.txt
+    outputs: {paths: ['{item}.txt'], on_failure: true}
+  - {job: total, inputs: [{job: count}], command: ls count}
+";
+    let file = env.write("pipeline.yaml", text);
+    for _ in 0..2 {
+        let failed = env.ctl(&["run", &file, "-o", "json"]).expect(3);
+        let run = failed.json();
+        assert_eq!(states(&run), ["FAILED", "BLOCKED"]);
+        assert_contains!(failed.stderr, "stage count failed in task 1");
+        let job = run["stages"][0]["job"].as_str().expect("it ran");
+        let kept = format!("prism-outputs/count-{job}/0/x.txt");
+        assert!(env.work().join(kept).exists());
+    }
+}

@@ -33,7 +33,11 @@ impl RunDir {
         let all = Self::all_of_job(job);
         // A sweep that is extended counts as new.
         let sweep = all.first().filter(|last| last.sweep().is_some()).cloned();
-        sweep.or_else(|| all.into_iter().max_by_key(|run_dir| run_dir.job_id(job)))
+        let used = |run_dir: &Self| match run_dir.is_pipeline() {
+            true => run_dir.last_use(job).map(|(id, _)| id),
+            false => run_dir.job_id(job),
+        };
+        sweep.or_else(|| all.into_iter().max_by_key(used))
     }
 
     /// Finds the directories of all jobs with this name or ID, most recently run first.

@@ -117,19 +117,23 @@ impl RunDir {
             && (self.is_running() || self.stage_view(name).is_some())
     }
 
-    /// The saved view of the newest job with this name.
+    /// The saved view of the job that a stage had last. After an edit was undone, that is an older job
+    /// from the cache.
     pub(crate) fn stage_view(&self, name: &str) -> Option<Value> {
-        let jobs = self.earlier_views().into_iter();
-        jobs.filter(|job| job["name"] == name).max_by_key(id_of)
+        self.last_use(name).map(|(_, job)| job)
     }
 
-    /// The job that the last run reused for this stage, if a newer job has the stage's name. Undoing
-    /// an edit has that effect.
-    pub fn older_cached_job(&self, name: &str) -> Option<String> {
-        let run = self.view()?;
-        let mut stages = run["stages"].as_array()?.iter();
-        let reused = stages.find(|stage| stage["name"] == name)?["job"].as_str()?;
-        (reused < self.job_id(name)?.as_str()).then(|| reused.to_owned())
+    /// Returns the ID of the newest job with this name or run that used one, and that job's view.
+    /// IDs of both kinds are ordered by time.
+    pub(crate) fn last_use(&self, name: &str) -> Option<(String, Value)> {
+        let runs = self.pipeline_runs();
+        let jobs = self.earlier_views().into_iter();
+        let uses = jobs.filter(|job| job["name"] == name).filter_map(|job| {
+            let id = id_of(&job)?;
+            let run = runs.iter().find(|run| stage_jobs(run).any(|it| it == id));
+            Some((run.and_then(id_of).unwrap_or_default().max(id), job))
+        });
+        uses.max_by(|a, b| a.0.cmp(&b.0))
     }
 
     /// The saved views of the pipeline's runs, newest first.
@@ -189,12 +193,12 @@ mod tests {
     }
 
     #[test]
-    fn a_reused_job_that_the_name_does_not_select_is_reported() {
+    fn the_name_of_a_cached_stage_selects_the_reused_job() {
         let root = tempfile::tempdir().unwrap();
         let run_dir = two_runs(root.path());
-        assert_eq!(run_dir.older_cached_job("fit"), None);
-        run_dir.save_view(&run("r2", "COMPLETED", &["j1"]));
-        assert_eq!(run_dir.older_cached_job("fit").as_deref(), Some("j1"));
+        run_dir.record_job(&"p".parse().unwrap(), "r3");
+        run_dir.save_view(&run("r3", "COMPLETED", &["j1"]));
+        assert_eq!(run_dir.job_id("fit").as_deref(), Some("j1"));
     }
 
     #[test]

@@ -127,6 +127,17 @@ impl JobSpec {
         self.after.iter().chain(producers).map(String::as_str)
     }
 
+    /// Whether a task fails unless it writes every entry of `outputs`. A stage's results are cached
+    /// and passed on unattended, so a note would go unread. Trials and listed tasks may differ.
+    pub fn must_write_outputs(&self) -> bool {
+        let is_uniform = match &self.work {
+            Work::Array { .. } | Work::Map { .. } => true,
+            Work::List { tasks } => tasks.len() == 1,
+            Work::Sweep(_) => false,
+        };
+        is_uniform && self.labels.contains_key(crate::PIPELINE_LABEL)
+    }
+
     /// Whether the job waits for other jobs through `after` or `inputs`.
     pub fn has_dependencies(&self) -> bool {
         self.dependencies().next().is_some()

@@ -116,8 +116,8 @@ pub use output::{
 };
 pub use pieces::{BATCH_BYTES, BATCH_PIECES, ContentRange};
 pub use pipeline::{
-    GitState, PipelineDocument, PipelineSubmission, StageDocument, StageNeed, StageSubmission,
-    is_pipeline_file, parse_pipeline_file, parse_pipeline_wire,
+    GitState, PIPELINE_LABEL, PipelineDocument, PipelineSubmission, StageDocument, StageNeed,
+    StageSubmission, is_pipeline_file, parse_pipeline_file, parse_pipeline_wire,
 };
 pub use placeholder::names as placeholders;
 pub use placement::{Constraint, PlacementRules};

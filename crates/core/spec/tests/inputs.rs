@@ -73,3 +73,24 @@ fn patterns_among_a_producers_outputs_are_optional() {
     let required = reader.attached.job_inputs[0].required_outputs(&producer);
     assert!(required.eq(["model.pt"]));
 }
+
+#[test]
+fn an_input_can_neither_hide_an_upload_nor_contain_an_output() {
+    let file = |path: &str| json!([{"path": path, "content": "x"}]);
+    for (field, value, problem) in [
+        ("files", file("data/raw"), Some("would hide")),
+        ("files", file("data.csv"), None),
+        ("outputs", json!(["data/y"]), Some("read-only input")),
+        ("outputs", json!(["data"]), Some("read-only input")),
+        ("outputs", json!(["database"]), None),
+    ] {
+        let mut body =
+            json!({"job": "b", "command": ["x"], "inputs": [{"job": "a", "at": "data"}]});
+        body[field] = value;
+        let error = parse_wire(WireKind::Job, body.to_string()).err();
+        match (error.map(|it| it.to_string()), problem) {
+            (Some(error), Some(word)) => assert!(error.contains(word), "{error}"),
+            (error, _) => assert_eq!(error.as_deref(), problem, "{body}"),
+        }
+    }
+}

@@ -288,3 +288,92 @@ fn an_older_format_refuses_pipelines() {
     let why = World::new(0, 0).err(submit(ID, BODY));
     assert_eq!(why.reason, Reason::WrongState);
 }
+
+/// `score` combines the outputs of `split` with those of `train`, which reads `split` too.
+fn diamond() -> World {
+    let body = r#"{"pipeline": "p", "command": ["x"], "outputs": "out", "stages": [
+        {"job": "split"},
+        {"job": "train", "inputs": [{"job": "split"}]},
+        {"job": "score", "inputs": [{"job": "split"}, {"job": "train"}]}]}"#;
+    let mut w = cluster();
+    w.ok(submit(ID, body));
+    w
+}
+
+#[test]
+fn a_stage_that_read_replaced_outputs_is_compared_with_the_new_ones() {
+    let mut w = diamond();
+    let (split, train) = (finish(&mut w, 0, 0), finish(&mut w, 1, 0));
+    w.ok(step(&w, 2, StageStep::Recover(vec![split])));
+    assert_eq!(states(&w), [StageState::Waiting; 3]);
+    finish(&mut w, 0, 0);
+    assert_eq!(w.err(start_step(&w, 2)).reason, Reason::Conflict);
+    w.ok(step(&w, 1, StageStep::Reuse(train, StageOrigin::default())));
+    finish(&mut w, 2, 0);
+    assert_eq!(run(&w).state, JobState::Completed);
+}
+
+#[test]
+fn a_running_reader_of_replaced_outputs_finishes_before_it_is_compared() {
+    let body = r#"{"pipeline": "p", "command": ["x"], "outputs": "out", "stages": [
+        {"job": "split"},
+        {"job": "train", "inputs": [{"job": "split"}]},
+        {"job": "plot", "inputs": [{"job": "split"}]},
+        {"job": "score", "inputs": [{"job": "split"}, {"job": "train"}]}]}"#;
+    let mut w = cluster();
+    w.ok(submit(ID, body));
+    let position = |name: &str| {
+        run(&w)
+            .stages
+            .iter()
+            .position(|it| it.name.as_str() == name)
+    };
+    let (train, plot) = (position("train").unwrap(), position("plot").unwrap());
+    let (split, job) = (finish(&mut w, 0, 0), start(&mut w, train));
+    w.place(job, 0, [0]);
+    w.ok(step(&w, plot, StageStep::Recover(vec![split])));
+    assert_eq!(states(&w)[train], StageState::Running);
+    w.state = w.reloaded();
+    w.finish(job, 0, 0, exit(0));
+    w.ok(step(&w, train, StageStep::Settle));
+    assert_eq!(states(&w)[train], StageState::Waiting);
+}
+
+#[test]
+fn the_name_of_a_cached_stage_selects_the_reused_job() {
+    let mut w = submitted();
+    let reused = w.submit(40, array(1));
+    w.place(reused, 0, [0]);
+    w.finish(reused, 0, 0, exit(0));
+    let abandoned = w.submit(41, (**w.state.stage_spec(ID, FIRST).unwrap()).clone());
+    let selected = |w: &World| {
+        w.state
+            .find_job("first", &Visibility::everything())
+            .unwrap()
+            .id()
+    };
+    assert_eq!(selected(&w), abandoned);
+    w.advance(1_000);
+    w.ok(step(
+        &w,
+        FIRST,
+        StageStep::Reuse(reused, StageOrigin::default()),
+    ));
+    assert_eq!(selected(&w), reused);
+    w.check();
+    w.ok(PipelineCommand::Cancel(ID));
+    w.ok(PipelineCommand::Remove(ID));
+    assert_eq!(selected(&w), abandoned);
+}
+
+#[test]
+fn a_sweep_without_a_best_beam_fails_its_stage() {
+    let body = r#"{"pipeline": "p", "command": ["x"], "stages": [
+        {"sweep": "tune", "space": {"x": [1]}, "objective": {"maximize": "acc"}},
+        {"job": "publish", "after": "tune"}]}"#;
+    let mut w = cluster();
+    w.ok(submit(ID, body));
+    finish(&mut w, FIRST, 0);
+    assert_eq!(states(&w), [StageState::Failed, StageState::Blocked]);
+    assert!(run(&w).message.contains("objective acc"));
+}

@@ -1,5 +1,7 @@
 //! Tests which tasks a run repeats when outputs are lost, and which tokens can cancel it.
 
+use prism_test_kit::long;
+
 use super::run;
 
 /// The stage `gate` holds `read` back until `open_gate`, so that a test can lose outputs first.
@@ -54,4 +56,18 @@ as only-jobs job cancel s; soon says CANCELLED status
 on s1 pipeline submit p.yaml; soon says RUNNING status
 as only-jobs pipeline cancel p; soon says CANCELLED status"#;
     run(&[include_str!("teams.sh"), script].concat());
+}
+
+#[test]
+#[long]
+fn a_stage_never_combines_new_outputs_with_results_of_the_lost_ones() {
+    let script = r#"for random in '' '; od -An -N8 -tx8 /dev/urandom > id'; do
+    pipeline "{job: write, command: 'echo lost > out; touch id$random', outputs: [out, id]}" \
+        'inputs: [{job: write}, {job: fit}], command: cmp write/id fit/model'
+    echo '  - {job: fit, inputs: [{job: write}], command: cp write/id model, outputs: [model]}' >> p.yaml
+    produce; soon says COMPLETED of fit status; lose lost; open_gate
+    [ -n "$random" ] || same "$(of fit status)" CACHED
+done
+same "$(of fit reason)" 'input /work/write changed'"#;
+    run(&[GATED, script].concat());
 }

@@ -3,6 +3,7 @@
 use super::attachments::one_or_many;
 use super::volumes::normalize_mount_path;
 use crate::cursor::Cursor;
+use crate::draft::UnresolvedJob;
 use crate::error::{SpecError, quoted};
 use crate::fields::{Field, fields, nested};
 use crate::paths::{basename, is_within};
@@ -65,6 +66,23 @@ pub(super) fn add_inputs(
         match entry {
             InputEntry::Bucket(input) => attached.inputs.push(input),
             InputEntry::Job(input) => attached.job_inputs.push(input),
+        }
+    }
+    Ok(())
+}
+
+/// Refuses a listed file that the outputs of another job would hide.
+pub(super) fn check_uploads(job: &UnresolvedJob) -> Result<(), SpecError> {
+    for input in &job.spec.attached.job_inputs {
+        let mut files = job.files.iter().chain(&job.program.script);
+        let is_hidden = |path: &str| is_within(&format!("{TASK_DIR}/{path}"), &input.at);
+        if let Some(file) = files.find(|file| is_hidden(&file.path)) {
+            return Err(file.at.error(format!(
+                "the outputs of {} are mounted at {}, which would hide {}: give that input a different `at`",
+                input.source,
+                input.at,
+                quoted(&file.path)
+            )));
         }
     }
     Ok(())

@@ -64,6 +64,7 @@ pub(super) fn job(top: &Cursor<'_>) -> Result<UnresolvedJob, SpecError> {
         spec,
         program,
     };
+    super::inputs::check_uploads(&job)?;
     if let WorkDraft::List { tasks } = &job.work {
         for (index, task) in tasks.iter().enumerate() {
             let checked = job.spec.attached.check_model_variables(&task.env);

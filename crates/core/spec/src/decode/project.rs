@@ -99,6 +99,14 @@ fn output(c: &Cursor<'_>, attached: &Attachments) -> Result<String, SpecError> {
     };
     let path = with_wildcards(&path).map_err(|why| c.error(why))?;
     let absolute = format!("{TASK_DIR}/{path}/");
+    let mut inputs = attached.job_inputs.iter();
+    if let Some(input) = inputs.find(|input| paths::is_within(&absolute, &input.at)) {
+        return Err(c.error(format!(
+            "{} is in the read-only input at {}: write it elsewhere, or give the input a different `at`",
+            quoted(&path),
+            input.at
+        )));
+    }
     let mut scratch = attached
         .volumes
         .iter()

@@ -139,14 +139,15 @@ pub(super) fn sweep(top: &Cursor<'_>) -> Result<UnresolvedJob, SpecError> {
             draft.runners.len()
         )));
     }
-    Ok(UnresolvedJob {
+    let job = UnresolvedJob {
         schedule,
         local: super::project::local(top)?,
         spec,
         files: files::files(top)?,
         work: WorkDraft::Sweep(Box::new(draft)),
         program,
-    })
+    };
+    super::inputs::check_uploads(&job).map(|()| job)
 }
 
 /// Reads `{name: {script | command, files}}`. Empty if the sweep's own program is the only runner.

@@ -19,6 +19,9 @@ use references::StageOutline;
 pub use needs::StageNeed;
 pub use request::{GitState, PipelineSubmission, StageSubmission, parse_pipeline_wire};
 
+/// The label that gives a stage's job the name of its pipeline.
+pub const PIPELINE_LABEL: &str = "prism.pipeline";
+
 /// The contents of a pipeline file.
 #[derive(Debug)]
 pub struct PipelineDocument {

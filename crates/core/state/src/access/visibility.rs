@@ -84,7 +84,8 @@ const SUGGESTION_CANDIDATES_MAX: usize = 2_000;
 const REOPENED_MAX: usize = 64;
 
 impl State {
-    /// Finds a job by id or name. A name resolves to the most recently submitted job or resumed sweep.
+    /// Finds a job by id or name. A name resolves to the job that was most recently submitted,
+    /// resumed as a sweep, or taken from a pipeline's cache.
     ///
     /// # Errors
     /// Fails like [`State::lookup_job`], or if no job matches. The message then reports the job's
@@ -120,9 +121,14 @@ impl State {
         let mut in_scope = self.namespaces_of_jobs(&name);
         in_scope.retain(|namespace| visibility.searches(namespace));
         let newest = |namespace| (self.jobs_named(namespace, &name, ..).rev()).take(REOPENED_MAX);
-        let recency = |job: &JobSummary| (job.id.0.unix_ms().max(job.reopened.0), job.id);
-        let last = in_scope.iter().flat_map(newest).max_by_key(recency);
-        let last = last.and_then(|job| self.job(job.id));
+        let recency = |job: JobSummary| (job.id.0.unix_ms().max(job.reopened.0), job.id);
+        let reused = in_scope.iter().filter_map(|namespace| {
+            let mut jobs = self.reused_jobs(namespace, &name).take(REOPENED_MAX);
+            jobs.find_map(|(at, id)| self.job(id).map(|_| (at.0, id)))
+        });
+        let submitted = in_scope.iter().flat_map(newest).map(recency);
+        let last = submitted.chain(reused).max();
+        let last = last.and_then(|(_, id)| self.job(id));
         let mut namespaces = Vec::from_iter(in_scope.iter().map(Name::as_str));
         // A caller who means a removed job in `default` must not get another team's job instead.
         let default = default_name();

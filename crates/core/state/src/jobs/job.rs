@@ -133,6 +133,14 @@ impl Job {
         })
     }
 
+    /// The objective's metric, if the job is a sweep that completed without a best beam.
+    pub fn unmet_objective(&self) -> Option<&str> {
+        let objective = self.spec.sweep()?.objective.as_ref()?;
+        let has_best = self.sweep().is_some_and(|sweep| sweep.best().is_some());
+        let is_completed = self.record.state == prism_types::JobState::Completed;
+        (is_completed && !has_best).then_some(objective.metric.as_str())
+    }
+
     /// The best beam so far, with its point.
     pub fn best(&self) -> Option<BeamRow> {
         let best = self.sweep()?.best()?;

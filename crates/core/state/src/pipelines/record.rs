@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::OwnerRecord;
 
-/// The label that gives a stage's job the name of its pipeline.
-pub const PIPELINE_LABEL: &str = "prism.pipeline";
+pub use prism_spec::PIPELINE_LABEL;
+
 /// How often one run repeats a stage because outputs were lost.
 pub const STAGE_RERUNS_MAX: usize = 3;
 
@@ -74,6 +74,9 @@ pub struct StageRecord {
     pub finished: Option<TimeMs>,
     /// The jobs that the stage had before outputs were lost, oldest first.
     pub earlier_jobs: Vec<ReplacedJob>,
+    /// Whether its job's data comes from a job that has since been replaced, directly or not.
+    #[serde(default)]
+    pub has_old_inputs: bool,
 }
 
 /// A stage's earlier job, which a rerun of the stage replaced.
@@ -103,6 +106,7 @@ impl StageRecord {
             started: None,
             finished: None,
             earlier_jobs: Vec::new(),
+            has_old_inputs: false,
         }
     }
 

@@ -4,11 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use prism_spec::JobSpec;
-use prism_types::{Name, PipelineId, Reason, Rejection};
+use prism_types::{JobId, Name, PipelineId, Reason, Rejection, StageState, TimeMs};
 
 use crate::state::remove_from;
 use crate::view::not_found;
 use crate::{PipelineRun, State, Visibility};
+
+/// The time at which a run took a job from the cache, the job and the run.
+type StageReuse = (TimeMs, JobId, PipelineId);
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct PipelineTable {
@@ -17,16 +20,29 @@ pub(crate) struct PipelineTable {
     pub specs: BTreeMap<(PipelineId, usize), Arc<JobSpec>>,
     pub by_name: BTreeMap<(Name, Name), BTreeSet<PipelineId>>,
     active: BTreeSet<PipelineId>,
+    /// The cached stages of all runs, by namespace and stage name.
+    reuses: BTreeMap<(Name, Name), BTreeSet<StageReuse>>,
+}
+
+fn reuses_of(run: &PipelineRun) -> impl Iterator<Item = ((Name, Name), StageReuse)> {
+    let cached = (run.stages.iter()).filter(|stage| stage.state == StageState::Cached);
+    cached.filter_map(move |stage| {
+        let key = (run.namespace.clone(), stage.name.clone());
+        Some((key, (stage.started?, stage.job?, run.id)))
+    })
 }
 
 impl PipelineTable {
     pub fn put(&mut self, run: &Arc<PipelineRun>) {
+        self.remove(run.id);
+        for (key, reuse) in reuses_of(run) {
+            self.reuses.entry(key).or_default().insert(reuse);
+        }
         let key = (run.namespace.clone(), run.name.clone());
         self.by_name.entry(key).or_default().insert(run.id);
-        match run.is_active() {
-            true => self.active.insert(run.id),
-            false => self.active.remove(&run.id),
-        };
+        if run.is_active() {
+            self.active.insert(run.id);
+        }
         self.runs.insert(run.id, Arc::clone(run));
     }
 
@@ -35,6 +51,9 @@ impl PipelineTable {
             let key = (run.namespace.clone(), run.name.clone());
             remove_from(&mut self.by_name, &key, &id);
             self.active.remove(&id);
+            for (key, reuse) in reuses_of(&run) {
+                remove_from(&mut self.reuses, &key, &reuse);
+            }
         }
     }
 }
@@ -63,6 +82,16 @@ impl State {
     ) -> impl Iterator<Item = &Arc<PipelineRun>> + use<'_> {
         let ids = (self.pipelines.by_name).get(&(namespace.clone(), name.clone()));
         (ids.into_iter().flatten().rev()).filter_map(|id| self.pipeline_run(*id))
+    }
+
+    /// The jobs that have stood for a cached stage with this name, each with the time, newest first.
+    pub(crate) fn reused_jobs(
+        &self,
+        namespace: &Name,
+        stage: &Name,
+    ) -> impl Iterator<Item = (TimeMs, JobId)> + use<'_> {
+        let reuses = (self.pipelines.reuses).get(&(namespace.clone(), stage.clone()));
+        (reuses.into_iter().flatten().rev()).map(|(at, job, _)| (*at, *job))
     }
 
     /// The spec of a stage of an active run. It refers to other stages by name.

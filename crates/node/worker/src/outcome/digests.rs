@@ -49,13 +49,13 @@ fn digests(outcome: &TaskOutcome, manifest: &Manifest, dir: &Path) -> io::Result
     })
 }
 
-/// Leaves out modification times and modes. A manifest is sorted by path.
+/// Leaves out modification times, modes and empty directories, which older nodes do not save.
+/// A manifest is sorted by path.
 pub fn files_digest(manifest: &Manifest) -> io::Result<Option<String>> {
-    if manifest.entries.is_empty() {
+    let files = Vec::from_iter(manifest.files().map(|(sha256, file)| (&file.path, sha256)));
+    if files.is_empty() {
         return Ok(None);
     }
-    let entries = manifest.entries.iter();
-    let files: Vec<_> = entries.map(|entry| (&entry.path, &entry.sha256)).collect();
     let (digest, _) = sha256_of(serde_json::to_vec(&files)?.as_slice())?;
     Ok(Some(digest))
 }

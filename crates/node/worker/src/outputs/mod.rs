@@ -2,8 +2,9 @@
 //! content links in `files`. Manifests and content are uploaded to the bucket under `JOB`; `unsent`
 //! lists pending uploads.
 
+pub(crate) mod input_links;
 pub(crate) mod reuse;
-mod walk;
+pub(crate) mod walk;
 
 use std::fs::{self, File};
 use std::io;
@@ -21,6 +22,7 @@ use serde::{Deserialize, Serialize};
 use crate::Config;
 use crate::session::WorkerShared;
 use crate::staging::{owner_dir, store};
+use input_links::InputMount;
 
 /// Marker name that stands for all manifests of a job that ran without a bucket.
 const ALL_MANIFESTS: &str = "all";
@@ -34,9 +36,19 @@ struct OutputRule {
     outputs: Outputs,
     aggregate: Option<u32>,
     bytes_max: u64,
+    /// Whether a task fails unless it writes every entry of `outputs`.
+    #[serde(default)]
+    is_required: bool,
+    #[serde(default)]
+    inputs: Vec<InputMount>,
 }
 
-pub(crate) fn save_rule(config: &Config, job: JobId, spec: &JobSpec) -> io::Result<()> {
+pub(crate) fn save_rule(
+    config: &Config,
+    job: JobId,
+    spec: &JobSpec,
+    inputs: Vec<InputMount>,
+) -> io::Result<()> {
     if spec.project.outputs.paths.is_empty() {
         return Ok(());
     }
@@ -52,6 +64,8 @@ pub(crate) fn save_rule(config: &Config, job: JobId, spec: &JobSpec) -> io::Resu
             .disk
             .max(prism_runtime::Scratch::DEFAULT_DISK)
             .0,
+        is_required: spec.must_write_outputs(),
+        inputs,
     };
     replace(
         &owner_dir(config, job.0).join("rule.json"),
@@ -92,16 +106,7 @@ pub(crate) fn save(shared: &WorkerShared, task: TaskRef, scratch: &Path, report:
         )],
         ..Manifest::default()
     });
-    if !manifest.missing.is_empty() && report.failure().is_none() {
-        report.add_note(
-            RunNote::OutputFiles,
-            &format!(
-                "{prefix}the task did not write {}",
-                manifest.missing.join(", "),
-                prefix = MessageMarker::OutputFiles
-            ),
-        );
-    }
+    report_missing(&rule, &manifest.missing, report);
     if !manifest.refused.is_empty() {
         report.notes.insert(RunNote::OutputFiles);
         report.fail_late(
@@ -121,6 +126,21 @@ pub(crate) fn save(shared: &WorkerShared, task: TaskRef, scratch: &Path, report:
                 prefix = MessageMarker::OutputFiles
             ),
         );
+    }
+}
+
+/// `missing` also has notes on skipped links, which never fail a task.
+fn report_missing(rule: &OutputRule, missing: &[String], report: &mut RunReport) {
+    if missing.is_empty() || report.failure().is_some() {
+        return;
+    }
+    let text = format!("the task did not write {}", missing.join(", "));
+    if rule.is_required && missing.iter().any(|it| rule.outputs.paths.contains(it)) {
+        let why = format!("{text}; a stage must write every entry of its `outputs`");
+        report.fail_late(LateFailure::Unsaved, &why);
+    } else {
+        let note = format!("{}{text}", MessageMarker::OutputFiles);
+        report.add_note(RunNote::OutputFiles, &note);
     }
 }
 
@@ -146,7 +166,7 @@ fn collect(
         .unwrap_or_else(|| scratch.to_owned());
     let walk = || {
         walk::collect(
-            &root.join("work"),
+            (&root.join("work"), &rule.inputs),
             &rule.outputs.paths,
             rule.bytes_max,
             &|file| scope.objects().adopt(file, &files),

@@ -1,6 +1,7 @@
 //! Finds output files after all of a task's processes have exited. The kernel must never follow a
 //! symlink here, because it would resolve on the host.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::io;
 use std::os::unix::fs::MetadataExt;
@@ -10,17 +11,21 @@ use glob::{MatchOptions, Pattern};
 use prism_spec::{Manifest, ManifestEntry, TASK_DIR, limits};
 use prism_types::TimeMs;
 
+use super::input_links::{self, InputMount};
+
 /// Maximum size of the file list, in bytes. It is sent to a server in one message.
 const LIST_BYTES_MAX: usize = 8 << 20;
 const ENTRY_OVERHEAD: usize = 150;
 const LINKS_MAX: u32 = 40;
 const PROBLEMS_MAX: usize = 3;
+const TOO_LARGE: &str = "they exceed the task's `disk` or the limit of about 40,000 files; pack large numbers of files into an archive";
 
 /// Stores a file and returns its digest and size.
 type StoreFileFn<'a> = &'a dyn Fn(&Path) -> io::Result<(String, u64)>;
 
-/// Resolves symlinks as the task would. Returns `None` if the path is missing or leaves the task's directory.
-fn resolve(root: &Path, path: &Path, links: &mut u32) -> Option<PathBuf> {
+/// Resolves symlinks as the task would. Returns `None` if the path is missing or leaves the task's
+/// directory and inputs.
+fn resolve(root: &Path, inputs: &[InputMount], path: &Path, links: &mut u32) -> Option<PathBuf> {
     let mut resolved = root.to_owned();
     for part in path
         .strip_prefix(root)
@@ -30,16 +35,16 @@ fn resolve(root: &Path, path: &Path, links: &mut u32) -> Option<PathBuf> {
     {
         match part {
             Component::Normal(name) => resolved.push(name),
-            Component::ParentDir if resolved != root => drop(resolved.pop()),
+            Component::ParentDir if resolved != root && resolved.starts_with(root) => {
+                drop(resolved.pop())
+            }
             _ => return None,
         }
         if resolved.symlink_metadata().ok()?.is_symlink() {
             *links = links.checked_sub(1)?;
-            resolved = resolve(
-                root,
-                &resolved.parent()?.join(fs::read_link(&resolved).ok()?),
-                links,
-            )?;
+            let target = resolved.parent()?.join(fs::read_link(&resolved).ok()?);
+            resolved = input_links::find(root, inputs, &target)
+                .or_else(|| resolve(root, inputs, &target, links))?;
         }
     }
     Some(resolved)
@@ -74,6 +79,18 @@ fn record_dangling_link(manifest: &mut Manifest, path: &Path, target: &Path) {
     }
 }
 
+/// Lists a directory that is an output, so that it is saved even if it is empty.
+fn record_dir(manifest: &mut Manifest, path: &Path, matched: &[&String]) {
+    let text = path.to_str().filter(|text| text.len() <= limits::PATH_MAX);
+    if let Some(text) = text.filter(|_| !matched.is_empty()) {
+        manifest.missing.retain(|it| !matched.contains(&it));
+        manifest.entries.push(ManifestEntry {
+            path: text.to_owned(),
+            ..ManifestEntry::default()
+        });
+    }
+}
+
 /// Returns a note for a renamed project directory, for which overlayfs stores only a redirect.
 fn renamed_dir_note(dir: &Path, path: &Path) -> Option<String> {
     rustix::fs::lgetxattr(dir, "trusted.overlay.redirect", &mut [0_u8; 0][..]).ok()?;
@@ -97,8 +114,12 @@ fn matches_path(text: &str, pattern: Option<&Pattern>, path: &Path) -> bool {
         })
 }
 
-pub(super) fn collect(
-    root: &Path,
+/// Stores the files below `root` that match `wanted`, and lists them with the empty directories.
+///
+/// # Errors
+/// Fails if a file cannot be read or stored, or the outputs exceed a limit.
+pub fn collect(
+    (root, inputs): (&Path, &[InputMount]),
     wanted: &[String],
     bytes_max: u64,
     store: StoreFileFn<'_>,
@@ -134,7 +155,7 @@ pub(super) fn collect(
                 continue;
             }
             let Some(real) = (if is_link {
-                resolve(root, &entry.path(), &mut { LINKS_MAX })
+                resolve(root, inputs, &entry.path(), &mut { LINKS_MAX })
             } else {
                 Some(entry.path())
             }) else {
@@ -144,13 +165,14 @@ pub(super) fn collect(
             };
             let meta = real.symlink_metadata()?;
             if meta.is_dir() && !dir.starts_with(&real) {
-                manifest
-                    .missing
-                    .extend(renamed_dir_note(&real, &path).filter(|_| !matched.is_empty()));
+                record_dir(&mut manifest, &path, &matched);
+                let note = renamed_dir_note(&real, &path).filter(|_| !matched.is_empty());
+                manifest.missing.extend(note);
                 dirs.push((real, path.clone()));
             } else if meta.is_file() && !matched.is_empty() {
                 manifest.missing.retain(|text| !matched.contains(&text));
-                bytes = bytes.saturating_add(if is_link { 0 } else { meta.len() });
+                let is_own = !is_link && real.starts_with(root);
+                bytes = bytes.saturating_add(if is_own { meta.len() } else { 0 });
                 match path.to_str().filter(|text| text.len() <= limits::PATH_MAX) {
                     Some(text) if meta.len() <= bytes_max => {
                         found.push((text.to_owned(), real, meta))
@@ -160,13 +182,9 @@ pub(super) fn collect(
                     )),
                 }
             }
-            listed += matched
-                .first()
-                .map_or(0, |_| ENTRY_OVERHEAD + path.as_os_str().len());
+            listed += matched.len().min(1) * (ENTRY_OVERHEAD + path.as_os_str().len());
             if listed > LIST_BYTES_MAX || bytes > bytes_max {
-                return Err(io::Error::other(
-                    "they exceed the task's `disk` or the limit of about 40,000 files; pack large numbers of files into an archive",
-                ));
+                return Err(io::Error::other(TOO_LARGE));
             }
         }
     }
@@ -174,13 +192,13 @@ pub(super) fn collect(
     store_entries(manifest, found, store)
 }
 
-/// Stores each file, given by its name and resolved path, and adds it to the manifest.
+/// Stores each file, given by its name and resolved path, and adds it to the manifest. Directories
+/// with contents need no entry.
 fn store_entries(
     mut manifest: Manifest,
-    mut found: Vec<(String, PathBuf, fs::Metadata)>,
+    found: Vec<(String, PathBuf, fs::Metadata)>,
     store: StoreFileFn<'_>,
 ) -> io::Result<Manifest> {
-    found.sort_by(|a, b| a.0.cmp(&b.0));
     for (path, real, meta) in found {
         let (sha256, size) = store(&real)?;
         let modified = TimeMs(
@@ -197,5 +215,9 @@ fn store_entries(
             link: None,
         });
     }
+    let parent = |entry: &ManifestEntry| Some(entry.path.rsplit_once('/')?.0.to_owned());
+    let parents = BTreeSet::from_iter(manifest.entries.iter().filter_map(parent));
+    manifest.entries.retain(|it| !parents.contains(&it.path));
+    manifest.entries.sort_by(|a, b| a.path.cmp(&b.path));
     Ok(manifest)
 }

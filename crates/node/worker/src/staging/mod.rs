@@ -200,12 +200,12 @@ pub(crate) fn stage_job(
     stage_trees(shared, job.0, &spec.namespace, &spec.project, &mut staged)?;
     staged.compiled = bytecode::stage_job(shared, job.0, spec, &staged.volumes);
     bucket_inputs::stage(&shared.config, job, spec, &mut staged)?;
-    job_inputs::stage(shared, job, spec, &mut staged)?;
+    let mounts = job_inputs::stage(shared, job, spec, &mut staged)?;
     if service.is_some() {
         resolver::stage_gateway(&shared.config, job.0, &[], &mut staged)?;
     }
     staged.service = service;
-    crate::outputs::save_rule(&shared.config, job, spec).map_err(field_error("outputs"))?;
+    crate::outputs::save_rule(&shared.config, job, spec, mounts).map_err(field_error("outputs"))?;
     Ok(staged)
 }
 

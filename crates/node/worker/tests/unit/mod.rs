@@ -26,6 +26,7 @@ mod outcome;
 mod outcome_digests;
 mod outcome_model_usage;
 mod outputs_reuse;
+mod outputs_walk;
 mod queue;
 mod redact;
 mod retained_logs;

@@ -74,11 +74,6 @@ pub async fn with_latest_run(
     let Some(run_dir) = RunDir::of_job(job) else {
         return prism_local_runs::retention::was_removed(job).then(|| Err(removed_error(job)));
     };
-    if let Some(cached) = run_dir.older_cached_job(job) {
-        out.note(&format!(
-            "this is the newest job named {job}; for the older one that the pipeline's last run reused, use its ID {cached}"
-        ));
-    }
     Some(with_run_dir(&run_dir, job, access, out, work).await)
 }
 

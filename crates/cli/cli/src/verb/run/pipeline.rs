@@ -6,7 +6,7 @@ use std::ops::ControlFlow::{self, Break, Continue};
 use prism_api::{PipelineView, StageView, routes};
 use prism_local_runs::backend;
 use prism_local_runs::directory::RunDir;
-use prism_types::{JobState, Reason};
+use prism_types::{JobState, Reason, StageState};
 use serde_json::Value;
 
 use super::session::{LocalSession, with_own_node};
@@ -240,27 +240,27 @@ impl<'a> PipelineDriver<'a> {
         Ok(exit)
     }
 
-    /// Prints the stages and the results of the final ones, and downloads their outputs.
+    /// Prints the stages and the results of the final ones, and downloads their outputs and those that
+    /// failed stages kept.
     async fn report(&self, response: &Value, server: &Server) -> CliResult {
         let (run, out): (PipelineView, _) = (typed(response)?, self.out);
         out.print(&show::stages(response, out)?)?;
         let mut exit = outcome::exit_status(&run);
         let is_final =
             |stage: &StageView| !run.stages.iter().any(|it| it.needs.contains(&stage.name));
-        for stage in run
-            .stages
-            .iter()
-            .filter(|it| it.status.is_success() && is_final(it))
-        {
+        for stage in &run.stages {
             let mut files = self.pipeline.stages().into_iter();
             let file = files.find(|it| it.spec.name.as_str() == stage.name);
             let (Some(file), Some(id)) = (file, stage.job.map(|id| id.to_string())) else {
                 continue;
             };
-            if out.format == Format::Table {
+            let is_result = stage.status.is_success() && is_final(stage);
+            if is_result && out.format == Format::Table {
                 print_results(stage, &id, server, out).await?;
             }
-            if file.spec.has_outputs() {
+            let has_report =
+                stage.status == StageState::Failed && file.spec.project.outputs.on_failure;
+            if (is_result || has_report) && file.spec.has_outputs() {
                 exit = job::files::download_run_outputs(server, &file.spec, &id, exit, out).await?;
             }
         }

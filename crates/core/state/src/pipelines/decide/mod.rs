@@ -1,6 +1,7 @@
 //! Decisions on runs. Every change of a stage ends in [`store`], which derives the rest of the record.
 
 pub(crate) mod expire;
+mod repeat;
 pub(crate) mod run;
 pub(crate) mod step;
 
@@ -63,6 +64,7 @@ fn store(d: &mut ChangeBuilder<'_>, mut run: PipelineRun) {
             finish_stage(d, &mut run, index, StageState::Blocked, why);
         }
     }
+    repeat::reset_marked(d, &mut run);
     if run.stages.iter().all(|stage| stage.state.is_final()) {
         finish_run(d, &mut run);
     }

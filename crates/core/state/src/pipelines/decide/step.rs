@@ -3,12 +3,10 @@
 
 use prism_types::{JobId, JobState, PipelineId, Reason, Rejection, StageState, TaskState};
 
-use super::{event, finish_stage, known, run, store};
+use super::{event, finish_stage, known, repeat, run, store};
 use crate::decide::draft::ChangeBuilder;
 use crate::jobs::decide::reuse;
-use crate::{
-    Job, PipelineRun, ReplacedJob, Reply, STAGE_RERUNS_MAX, StageOrigin, StageRecord, StageStep,
-};
+use crate::{Job, PipelineRun, Reply, STAGE_RERUNS_MAX, StageOrigin, StageRecord, StageStep};
 
 pub(crate) fn apply(
     d: &mut ChangeBuilder<'_>,
@@ -78,6 +76,14 @@ fn settle(d: &mut ChangeBuilder<'_>, run: &mut PipelineRun, index: usize, job: O
         return finish_stage(d, run, index, StageState::Failed, why);
     };
     let (record, counts) = (&job.record, job.counts());
+    if let Some(metric) = job.unmet_objective() {
+        run.stages[index].outcome = Some(JobState::Failed);
+        let why = format!(
+            "no beam printed a value for the objective {metric}; for details, run: prismctl sweep get {}",
+            job.id()
+        );
+        return finish_stage(d, run, index, StageState::Failed, why);
+    }
     let (state, message) = match record.state {
         JobState::Completed => (StageState::Completed, String::new()),
         JobState::Cancelled => (StageState::Cancelled, record.message.clone()),
@@ -113,19 +119,13 @@ fn recover(
         finish_stage(d, run, consumer, StageState::Failed, why);
         return Ok(());
     }
+    repeat::mark_readers(d.state, run, &repeated);
     for index in repeated {
-        let stage = &mut run.stages[index];
-        let (job, key) = (stage.job.take(), stage.key.take());
-        (stage.earlier_jobs).extend(job.map(|job| ReplacedJob { job, key }));
-        (stage.state, stage.outcome, stage.cached_tasks) = (StageState::Waiting, None, 0);
-        (stage.started, stage.finished) = (None, None);
-        stage.reason.clear();
-        stage.message = match index == consumer {
-            true => "its inputs were lost".to_owned(),
-            false => "its outputs were lost".to_owned(),
+        let why = match index == consumer {
+            true => "its inputs were lost",
+            false => "its outputs were lost",
         };
-        let text = format!("stage {} runs again: {}", stage.name, stage.message);
-        event(d, run, "pipeline.stage_reset", &text);
+        repeat::reset(d, run, index, why);
     }
     Ok(())
 }

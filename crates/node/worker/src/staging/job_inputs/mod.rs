@@ -12,6 +12,7 @@ use prism_types::JobId;
 
 use super::peers::NoPeers;
 use super::{StagedInputs, StagingError, field_error, store};
+use crate::outputs::input_links::InputMount;
 use crate::session::WorkerShared;
 use download::InputDownload;
 
@@ -20,9 +21,10 @@ pub(super) fn stage(
     job: JobId,
     spec: &JobSpec,
     staged: &mut StagedInputs,
-) -> Result<(), StagingError> {
+) -> Result<Vec<InputMount>, StagingError> {
+    let mut mounts = Vec::new();
     if spec.attached.job_inputs.is_empty() {
-        return Ok(());
+        return Ok(mounts);
     }
     let config = &shared.config;
     let directory = crate::inputs::dir(&config.data_dir, job).join("job-inputs");
@@ -32,7 +34,7 @@ pub(super) fn stage(
     let needs_copy = crate::launch::is_unsandboxed(config, spec);
     for (position, input) in (0..).zip(&spec.attached.job_inputs) {
         let holder = directory.join(position.to_string());
-        let mount = || -> io::Result<PathBuf> {
+        let mount = || -> io::Result<(PathBuf, PathBuf)> {
             let download = InputDownload {
                 shared,
                 scope: &scope,
@@ -44,20 +46,23 @@ pub(super) fn stage(
             let tree = held_tree(&scope, &holder).map_or_else(|| download.tree(), Ok)?;
             download.check_wanted()?;
             tree.hold(&holder)?;
+            let layer = tree.layer()?.join("work");
             // A layer's files are hard links to the producer's, and only a sandbox protects them.
             if needs_copy {
                 let copy = directory.join(format!("copy-{position}"));
-                return tree.copy_to(&copy).map(|()| copy);
+                return tree.copy_to(&copy).map(|()| (copy, layer));
             }
-            Ok(tree.layer()?.join("work"))
+            Ok((layer.clone(), layer))
         };
-        let path = mount().map_err(|error| StagingError::JobInput {
+        let (path, dir) = mount().map_err(|error| StagingError::JobInput {
             producer: input.source.clone(),
             error,
         })?;
         staged.mount(path, &input.at, true);
+        let at = input.at.clone();
+        mounts.push(InputMount { at, dir });
     }
-    Ok(())
+    Ok(mounts)
 }
 
 /// The tree from an earlier staging of the job, which outlasts a restart and the producer's node.

@@ -41,6 +41,7 @@ impl EarlierJob {
         let was_cut_short = job.early_finish() != EarlyFinish::No;
         // A sweep with a budget is meant to finish early.
         let did_all = !was_cut_short || job.spec().budget.is_some();
+        let did_all = did_all && job.unmet_objective().is_none();
         Self {
             id: job.id(),
             key,

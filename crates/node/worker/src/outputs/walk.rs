@@ -36,7 +36,7 @@ fn resolve(root: &Path, inputs: &[InputMount], path: &Path, links: &mut u32) -> 
         match part {
             Component::Normal(name) => resolved.push(name),
             Component::ParentDir if resolved != root && resolved.starts_with(root) => {
-                drop(resolved.pop())
+                resolved.pop();
             }
             _ => return None,
         }

@@ -72,6 +72,20 @@ pub enum StepAction {
     },
     /// Creates a sub-agent.
     Spawn(Box<NewChild>),
+    /// Creates a sub-agent with the state from before the open turn, and the files of the last save.
+    Fork {
+        /// Unique among the turn's forks.
+        name: Name,
+        /// Limits in addition to those of the ancestors.
+        budget: Budget,
+    },
+    /// Continues from one of the open turn's forks, once that turn has succeeded.
+    Adopt {
+        /// The fork whose files the agent takes.
+        fork: AgentName,
+        /// Whether the agent also takes the fork's state.
+        state: bool,
+    },
     /// Waits for an agent's result.
     Join(AgentName),
     /// Cancels a descendant.
@@ -154,6 +168,8 @@ impl StepAction {
             Self::Reply { .. } => StepKind::Reply,
             Self::Approval { .. } => StepKind::Approval,
             Self::Spawn(_) => StepKind::Spawn,
+            Self::Fork { .. } => StepKind::Fork,
+            Self::Adopt { .. } => StepKind::Adopt,
             Self::Join(_) => StepKind::Join,
             Self::Cancel(_) => StepKind::Cancel,
             Self::Timer { .. } => StepKind::Timer,

@@ -27,6 +27,9 @@ pub struct AgentRecord {
     /// The agent that spawned this one.
     #[serde(rename = "pa", default, skip_serializing_if = "is_default")]
     pub parent: Option<AgentId>,
+    /// The origin of an agent that was forked from another. Needs data format 5.
+    #[serde(rename = "fo", default, skip_serializing_if = "is_default")]
+    pub fork: Option<Box<crate::ForkOrigin>>,
     /// The type and version of a top-level agent that was created by key.
     #[serde(rename = "ty", default, skip_serializing_if = "is_default")]
     pub membership: Option<Box<crate::TypeMembership>>,
@@ -117,6 +120,9 @@ pub struct AgentRecord {
     /// The [`crate::JournalArchive`] blobs that hold the rest of the journal.
     #[serde(rename = "a", default, skip_serializing_if = "is_default")]
     pub archives: Box<[BlobRef]>,
+    /// The turn's message and the unread tasks among the steps in those archives. Needs data format 5.
+    #[serde(rename = "am", default, skip_serializing_if = "is_default")]
+    pub archived_mail: Box<[crate::HeldMessage]>,
     /// The result of a completed agent.
     #[serde(rename = "re", default, skip_serializing_if = "is_default")]
     pub result: Option<Box<Payload>>,
@@ -259,6 +265,9 @@ pub struct AgentRun {
     /// The number of the [`crate::StepTicket`] that the host holds. Needs data format 5.
     #[serde(rename = "tk", default, skip_serializing_if = "is_default")]
     pub ticket: Option<u64>,
+    /// Whether the agent has adopted a fork's files, which a late save of this run must not replace.
+    #[serde(rename = "od", default, skip_serializing_if = "is_default")]
+    pub outdated: bool,
     /// Whether the process must stop now.
     #[serde(rename = "s", default, skip_serializing_if = "is_default")]
     pub stopping: bool,
@@ -323,6 +332,10 @@ impl AgentRecord {
                 "the parent agent is paused or has failed",
             ),
             (_, Some(message)) => AgentCause::new(AgentReason::BudgetReached, &message),
+            (Some(AgentReason::BudgetReached), None) if self.fork.is_some() => AgentCause::new(
+                AgentReason::BudgetReached,
+                "the budget that this fork shares with its original is used up",
+            ),
             (Some(reason), None) => AgentCause::new(reason, "paused by request"),
         })
     }
@@ -446,6 +459,6 @@ impl AgentRecord {
     pub(crate) fn archive_at(&self) -> Option<TimeMs> {
         let idle = self.run.is_none() && !self.needs_run() && !self.deleting;
         let has_records = self.counts.steps > self.counts.open_steps || self.counts.stashes > 0;
-        (idle && has_records).then(|| self.updated.after(ARCHIVE_AFTER))
+        (idle && has_records && !self.is_adoptable()).then(|| self.updated.after(ARCHIVE_AFTER))
     }
 }

@@ -194,6 +194,7 @@ impl Record {
             _ => one(None),
         };
         let lists = match self {
+            Self::Agent(r) => r.past_programs().flat_map(|it| &it.methods).collect(),
             Self::Type(r) => r.payloads().collect(),
             Self::Stash(r) => r.payloads().collect(),
             Self::Turn(r) => r.payloads().collect(),
@@ -230,7 +231,10 @@ impl Record {
                         _ => r.result.as_ref().map_or(0, result_text),
                     }
             }
-            Self::Turn(r) => r.steps.len() * 512,
+            Self::Turn(r) => {
+                (r.steps.len() + r.point.as_ref().map_or(0, |it| it.steps.len())) * 512
+            }
+            Self::TurnArchive(r) => size_of_val(&*r.tasks),
             Self::Request(r) => match &r.outcome {
                 Some(Ok(result)) => result_text(result),
                 Some(Err(error)) => error.message.len(),

@@ -18,6 +18,8 @@ use crate::{
 pub enum AgentCommand {
     /// Creates a top-level agent. Replies `Created` or `Attached`.
     Create(Box<NewAgent>),
+    /// Creates a top-level agent from another's fork point. Replies `Created` or `Attached`.
+    Fork(Box<crate::NewFork>),
     /// Replaces an agent's program.
     Upgrade(AgentId, Box<Upgrade>),
     /// Replaces [`crate::AgentRecord::runners`].
@@ -71,6 +73,11 @@ pub enum AgentCommand {
         /// Fail after this time.
         timeout: Millis,
     },
+    /// Starts, answers or cancels a caller's task.
+    Task(Box<crate::TaskCommand>),
+    /// Cancels the turn of a message, which may still be queued, or else the current turn. Replies
+    /// `Sent` with the message's ID.
+    CancelTurn(AgentId, Option<u64>),
     /// Answers an approval. Replies `Answered`.
     Answer(AgentId, ApprovalAnswer),
     /// Writes a namespace's shared key for an API client. Replies `Key`.

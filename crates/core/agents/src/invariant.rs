@@ -108,12 +108,16 @@ impl AgentTable {
                 "runs with an archived journal",
             ),
             (
-                agent.phase != AgentPhase::Waiting || can_wake,
+                agent.phase != AgentPhase::Waiting || can_wake || agent.is_dormant(),
                 "waits for nothing",
             ),
             (
                 agent.pause.is_some() || agent.budget_reached().is_none(),
                 "exceeds its budget without a pause",
+            ),
+            (
+                agent.budget.is_none() || self.budget_holder(agent).is_none(),
+                "has a budget beside that of its family",
             ),
             (
                 agent.pending_upgrade().is_none() || agent.defers_upgrade(),

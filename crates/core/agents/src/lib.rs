@@ -19,6 +19,7 @@ mod cold;
 mod command;
 mod decide;
 mod files;
+mod fork;
 mod invariant;
 pub mod limits;
 mod name;
@@ -34,6 +35,8 @@ mod result;
 mod status;
 mod step;
 mod table;
+mod task;
+mod task_query;
 mod tickets;
 mod turn;
 mod types;
@@ -52,6 +55,10 @@ pub use command::{
 };
 pub use decide::{check_warming, decide};
 pub use files::{AgentFiles, FileReport};
+pub use fork::{
+    ArchivedPoints, ForkAdoption, ForkLedger, ForkMessage, ForkObstacle, ForkOrigin, ForkPoint,
+    NewFork, PastProgram,
+};
 pub use invariant::BrokenInvariant;
 pub use name::Text;
 pub use pack::{PackingRound, ResultPack};
@@ -71,6 +78,9 @@ pub use result::{ApprovalAnswer, ApprovalOutcome, KeyResult, StepError, StepResu
 pub use status::{AgentCause, AgentPhase, AgentReason, AgentState};
 pub use step::{OnCrash, StepKind, StepRecord, StepState, StepWait};
 pub use table::AgentTable;
+pub use task::{
+    AgentTask, ArchivedTask, HeldMessage, TaskCommand, TaskContent, TaskStage, TaskTag,
+};
 pub use tickets::{JournalNames, SpentTicket, StepTicket, TicketCall};
 pub use turn::{AgentTurns, OpenTurn, PendingUpgrade, TurnArchive, TurnRecord};
 pub use types::{

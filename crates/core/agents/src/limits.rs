@@ -23,10 +23,28 @@ pub const SKIPPED_STEPS_MAX: usize = 20;
 pub const TURN_RETENTION: Millis = Millis(30 * Millis::DAY.0);
 /// Finished turns that are kept for each agent.
 pub const TURNS_KEPT: u64 = 10_000;
+/// Errors of messages that ended without a turn, such as cancelled ones, that are kept for each agent.
+pub const TURNLESS_MESSAGES_KEPT: usize = 1_000;
+/// Bytes in the note of a task.
+pub const TASK_NOTE_BYTES_MAX: usize = 512;
 /// Steps that a finished turn shows.
 pub const TURN_STEPS_KEPT: usize = 50;
 /// Finished turns from which a busy agent's are archived without a delay.
 pub const TURNS_IN_MEMORY: u32 = 32;
+/// Fork points that are kept for each agent.
+pub const FORK_POINTS_KEPT: usize = 100;
+/// Bytes of replaced files and values that the fork points of one agent keep.
+pub const FORK_POINT_BYTES_MAX: u64 = 2 << 30;
+/// The size of the directories in unmeasured fork points at which their turns are archived without a delay.
+pub const UNMEASURED_BYTES_MAX: u64 = 1 << 30;
+/// Estimated bytes of the steps and stashes outside turns, which each fork point repeats.
+pub const FORK_JOURNAL_BYTES_MAX: u64 = 128 << 10;
+/// Replaced programs that an agent keeps for its fork points.
+pub const FORK_PROGRAMS_KEPT: usize = 5;
+/// Top-level forks of an agent and of its forks.
+pub const FORKS_MAX: usize = 1_000;
+/// Forks that a program creates in one turn.
+pub const TURN_FORKS_MAX: u32 = 100;
 /// The longest delay that a failed attempt can ask for.
 pub const RETRY_AFTER_MAX: Millis = Millis::DAY;
 /// Unfinished steps in a journal.

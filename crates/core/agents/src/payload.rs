@@ -24,7 +24,7 @@ pub enum BlobKind {
     Payload,
     /// A directory's manifest, which names further blobs.
     Directory,
-    /// A [`crate::JournalArchive`], which names further blobs.
+    /// A [`crate::JournalArchive`] or archived fork points, which name further blobs.
     Archive,
 }
 

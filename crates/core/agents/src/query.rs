@@ -83,7 +83,8 @@ impl AgentTable {
     /// The number of agents and versions of types with this program.
     pub fn program_users(&self, program: &Digest) -> usize {
         let cold = self.cold_classes_of(program).map(|(_, agents)| agents);
-        self.programs.get(program).copied().unwrap_or(0) + cold.sum::<usize>()
+        let cold = cold.sum::<usize>() + self.cold.past_program_users(program);
+        self.programs.get(program).copied().unwrap_or(0) + cold
     }
 
     /// The estimated memory of a namespace's resident records. See also [`Self::uses_namespace`].
@@ -230,6 +231,9 @@ impl AgentTable {
             }
             for archive in self.turn_archives(agent.id) {
                 visit(&agent.namespace, BlobKind::Payload, archive.blob);
+            }
+            for (kind, blob) in self.fork_point_blobs(agent) {
+                visit(&agent.namespace, kind, blob);
             }
         }
     }

@@ -83,6 +83,10 @@ prism_types::named_enum! {
         Set = "set",
         /// Waits for a shared key to change.
         Watch = "watch",
+        /// Forks the agent for the rest of a turn.
+        Fork = "fork",
+        /// Chooses the fork that the agent continues from.
+        Adopt = "adopt",
     }
 }
 

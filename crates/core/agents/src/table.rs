@@ -48,6 +48,8 @@ pub struct AgentTable {
     // The remaining fields are indexes, derived from the records above.
     /// Pairs of parent and child.
     pub(crate) children: BTreeSet<(AgentId, AgentId)>,
+    /// Pairs of family and top-level fork.
+    pub(crate) forks: BTreeSet<(AgentId, AgentId)>,
     /// The number of agents and versions of types that use each program.
     pub(crate) programs: BTreeMap<Digest, usize>,
     pub(crate) states: BTreeMap<AgentState, usize>,
@@ -84,6 +86,8 @@ pub(crate) struct NamespaceEntry {
     /// The estimated memory of the namespace's records.
     pub bytes: u64,
     pub directory_bytes: u64,
+    /// The sum of [`crate::ArchivedPoints::bytes`].
+    pub point_bytes: u64,
     /// The number of agents that wait for a process.
     pub backlog: usize,
     pub parked: BTreeSet<AgentId>,
@@ -235,6 +239,13 @@ impl AgentTable {
                     false => entry.directory_bytes.saturating_sub(r.directory_bytes()),
                 };
             }
+            Record::TurnArchive(r) => {
+                let bytes = r.points.map_or(0, |points| points.bytes);
+                entry.point_bytes = match add {
+                    true => entry.point_bytes + bytes,
+                    false => entry.point_bytes.saturating_sub(bytes),
+                };
+            }
             Record::Key(r) => update_map(&mut entry.keys, r.key.clone(), r, add),
             _ => {}
         }
@@ -260,13 +271,16 @@ impl AgentTable {
     fn link_agent(&mut self, agent: &Arc<AgentRecord>, add: bool) {
         let id = agent.id;
         update_map(&mut self.agents, id, agent, add);
-        for program in agent.programs() {
+        for program in agent.kept_programs() {
             update_count(&mut self.programs, program, add);
         }
         update_count(&mut self.states, agent.state(), add);
         self.link_member(agent, add);
         if let Some(parent) = agent.parent {
             update_set(&mut self.children, (parent, id), add);
+        }
+        if let Some(family) = agent.joined_family() {
+            update_set(&mut self.forks, (family, id), add);
         }
         if agent.run.is_some() || agent.needs_run() {
             update_set(&mut self.active, id, add);

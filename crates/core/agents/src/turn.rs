@@ -5,7 +5,7 @@ use std::sync::Arc;
 use prism_types::{AgentId, Millis, TimeMs, is_default};
 use serde::{Deserialize, Serialize};
 
-use crate::limits::{ARCHIVE_AFTER, TURN_RETENTION, TURNS_IN_MEMORY};
+use crate::limits::{ARCHIVE_AFTER, TURN_RETENTION, TURNS_IN_MEMORY, UNMEASURED_BYTES_MAX};
 use crate::query::of_agent;
 use crate::{
     AgentReason, AgentRecord, AgentTable, BlobRef, Digest, MessageRecord, Payload, StepError,
@@ -36,6 +36,9 @@ pub struct AgentTurns {
     /// The upgrade that waits for the end of the open turn.
     #[serde(rename = "u", default, skip_serializing_if = "is_default")]
     pub upgrade: Option<Box<PendingUpgrade>>,
+    /// The bookkeeping for forks.
+    #[serde(rename = "f", default, skip_serializing_if = "is_default")]
+    pub forks: Option<Box<crate::ForkLedger>>,
 }
 
 /// A turn in progress.
@@ -53,6 +56,9 @@ pub struct OpenTurn {
     /// Whether an earlier program began the turn, and could not finish it.
     #[serde(rename = "i", default, skip_serializing_if = "is_default")]
     pub inherited: bool,
+    /// When the turn was cancelled, which also skips it.
+    #[serde(rename = "c", default, skip_serializing_if = "is_default")]
+    pub cancelled: Option<TimeMs>,
 }
 
 /// The parts of an [`crate::Upgrade`] that affect the program.
@@ -89,6 +95,9 @@ pub struct TurnRecord {
     pub step_count: u32,
     /// The last of them, in the order in which they finished.
     pub steps: Vec<Arc<StepRecord>>,
+    /// The agent after this turn. A sub-agent has none.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub point: Option<Arc<crate::ForkPoint>>,
 }
 
 /// Consecutive turns in a blob, which references no other.
@@ -108,6 +117,12 @@ pub struct TurnArchive {
     pub since: TimeMs,
     /// When the last turn finished.
     pub until: TimeMs,
+    /// The tasks among the turns. The command that stores the archive derives them.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub tasks: Box<[crate::ArchivedTask]>,
+    /// The fork points of these and earlier turns.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub points: Option<crate::ArchivedPoints>,
     /// The content.
     pub blob: BlobRef,
 }
@@ -123,7 +138,8 @@ impl TurnRecord {
             .steps
             .iter()
             .filter_map(|step| step.result.as_ref()?.payload());
-        results.chain(&self.outcome).chain([&self.message.body])
+        let of_point = self.point.iter().flat_map(|point| point.payloads());
+        (results.chain(&self.outcome).chain([&self.message.body])).chain(of_point)
     }
 }
 
@@ -175,7 +191,9 @@ impl AgentRecord {
         let turns = self.turns.as_ref().filter(|_| !self.deleting)?;
         match self.counts.turns {
             0 => None,
-            1..TURNS_IN_MEMORY => Some(turns.last_finished.after(ARCHIVE_AFTER)),
+            1..TURNS_IN_MEMORY if self.unmeasured_point_bytes() < UNMEASURED_BYTES_MAX => {
+                Some(turns.last_finished.after(ARCHIVE_AFTER))
+            }
             _ => Some(TimeMs(0)),
         }
     }

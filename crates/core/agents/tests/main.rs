@@ -2,8 +2,10 @@
 
 mod attempts;
 mod cancellation;
+mod cancelled_turns;
 mod cooling;
 mod files;
+mod forks;
 mod freezes;
 mod lifecycle;
 mod limits;
@@ -16,6 +18,7 @@ mod replays;
 mod restored;
 mod stashes;
 mod steps;
+mod tasks;
 mod tickets;
 mod trees;
 mod turns;

@@ -152,6 +152,7 @@ fn archived_turns_leave_memory_and_expire() {
     let due = Vec::from_iter(w.table.turn_archive_candidates());
     assert_eq!(due, [(w.now.after(ARCHIVE_AFTER), a)]);
     let archive = TurnArchive {
+        points: None,
         agent: a,
         first: 1,
         last: 1,
@@ -159,6 +160,7 @@ fn archived_turns_leave_memory_and_expire() {
         last_sequence: 3,
         since: w.now,
         until: w.now,
+        tasks: Box::default(),
         blob: BlobRef::of(b"turns"),
     };
     w.run(C::ArchiveTurns(Arc::new(archive)));

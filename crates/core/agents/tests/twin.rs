@@ -76,6 +76,7 @@ impl<'a> TablePair<'a> {
         self.same(|t| (t.is_empty(), t.agent_count(), t.next_timer()));
         self.same(|t| (t.uses_namespace(namespace), t.count_in(namespace)));
         self.same(|t| t.directory_bytes(namespace));
+        self.same(|t| t.fork_point_bytes_in(namespace));
         self.same(|t| Vec::from_iter(AgentState::ALL.iter().map(|it| t.count(*it))));
         self.same(|t| ["v1", "v2", "v3"].map(|it| t.program_users(&Digest::of(it.as_bytes()))));
         self.same(|t| Vec::from_iter(t.attention().map(|it| (it.total, it.parked, it.approvals))));
@@ -112,6 +113,7 @@ impl<'a> TablePair<'a> {
         let id = agent.id;
         self.same(|t| t.named(&agent.namespace, &agent.name));
         self.same(|t| Vec::from_iter(t.children(id)));
+        self.same(|t| Vec::from_iter(t.family_members(agent.family())));
         self.same(|t| Vec::from_iter(t.steps(id).chain(t.open_steps(id))));
         self.same(|t| Vec::from_iter(t.stashes(id)));
         self.same(|t| Vec::from_iter(t.messages(id).chain(t.turn_message(id))));

@@ -4,6 +4,7 @@ mod archives;
 mod capacity;
 mod job_results;
 mod jobs;
+mod point_archives;
 mod turn_archives;
 
 use std::collections::BTreeSet;

@@ -103,6 +103,9 @@ impl ColdAgent {
         if let Some(parent) = agent.parent {
             entry.index(format!("{}{id}", key::children(parent)));
         }
+        if let Some(family) = agent.joined_family() {
+            entry.index(format!("{}{id}", key::forks(family)));
+        }
         if let Some(at) = agent.retained_since() {
             entry.index(format!("{}{:016x}{id}", key::finished(namespace), at.0));
         }
@@ -141,6 +144,12 @@ impl ColdAgent {
         entry.total(key::classes(&agent.program) + &key::json(&agent.class()), 1);
         let bytes = agent.directory_bytes();
         entry.total(format!("{}{namespace}", key::DIRECTORY_BYTES), bytes);
+        if let bytes @ 1.. = self.table.fork_point_bytes(agent.id) {
+            entry.total(format!("{}{namespace}", key::POINT_BYTES), bytes);
+        }
+        for past in agent.past_programs() {
+            entry.total(format!("{}{}", key::PAST_PROGRAMS, past.program), 1);
+        }
         if let Some((of, standing)) = agent.standing() {
             entry.total(key::standings(of) + &key::json(&standing), 1);
         }

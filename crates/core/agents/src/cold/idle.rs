@@ -84,6 +84,7 @@ impl AgentRecord {
             || self.is_model_paused()
             || self.is_filling()
             || self.pending_upgrade().is_some()
+            || self.unmeasured_point_bytes() > 0
     }
 }
 
@@ -105,7 +106,9 @@ impl AgentTable {
         let footprint = self.idle_index.footprints.get(&id);
         (self.agents.get(&id).zip(footprint)).is_some_and(|(agent, footprint)| {
             let is_busy_and_small = agent.run.is_some() && footprint.bytes <= COLD_AGENT_BYTES_MAX;
-            agent.counts.turns < TURNS_IN_MEMORY && (footprint.may_cool() || is_busy_and_small)
+            agent.counts.turns < TURNS_IN_MEMORY
+                && agent.unmeasured_point_bytes() == 0
+                && (footprint.may_cool() || is_busy_and_small)
         })
     }
 

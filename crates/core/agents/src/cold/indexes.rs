@@ -106,6 +106,15 @@ impl AgentTable {
         )
     }
 
+    /// The top-level forks of a family, oldest first.
+    pub fn family_forks(&self, family: AgentId) -> impl DoubleEndedIterator<Item = AgentId> {
+        let all = (family, AgentId::default())..=(family, AgentId(LAST_ID));
+        merge_sorted(
+            self.forks.range(all).map(|(_, fork)| *fork),
+            self.cold.ids(key::forks(family), ALL_IDS),
+        )
+    }
+
     /// An agent's direct children.
     pub fn children(&self, id: AgentId) -> impl Iterator<Item = &Arc<AgentRecord>> {
         (self.child_ids(id, ALL_IDS)).filter_map(|child| self.indexed(child))

@@ -20,6 +20,10 @@ pub(crate) const NAMESPACES: &str = "cold/agent-namespaces/";
 pub(crate) const BLOB_COUNTS: &str = "cold/agent-blobs/";
 /// Totals of the saved directories' bytes, followed by a namespace.
 pub(crate) const DIRECTORY_BYTES: &str = "cold/agent-bytes/";
+/// Totals of the bytes of archived fork points, followed by a namespace.
+pub(crate) const POINT_BYTES: &str = "cold/agent-points/";
+/// Totals of the agents that keep a program for their fork points, followed by its digest.
+pub(crate) const PAST_PROGRAMS: &str = "cold/agent-past/";
 /// See [`class_members`].
 pub(crate) const MEMBERS: &str = "cold/agent-p/";
 /// See [`classes`].
@@ -40,6 +44,11 @@ pub(crate) fn deadlines(namespace: &Name) -> String {
 /// The child's ID.
 pub(crate) fn children(parent: AgentId) -> String {
     format!("cold/agent-c/{parent}")
+}
+
+/// The ID of a top-level fork.
+pub(crate) fn forks(family: AgentId) -> String {
+    format!("cold/agent-k/{family}")
 }
 
 /// The finish time and ID of a top-level agent.

@@ -6,7 +6,7 @@ use prism_types::Name;
 use serde::de::DeserializeOwned;
 
 use super::{ColdPart, key};
-use crate::AgentState;
+use crate::{AgentState, Digest};
 
 impl ColdPart {
     /// The number of agents in the states that pass `includes`.
@@ -46,6 +46,16 @@ impl ColdPart {
         let load = || Some(self.keys.total(&key()));
         let bytes = self.directory_bytes.get_or_load(namespace, load);
         bytes.copied().unwrap_or(0)
+    }
+
+    /// The size of the data that only a namespace's fork points keep.
+    pub fn point_bytes(&self, namespace: &Name) -> u64 {
+        self.keys.total(&format!("{}{namespace}", key::POINT_BYTES))
+    }
+
+    /// The number of agents that keep a program for their fork points.
+    pub fn past_program_users(&self, program: &Digest) -> usize {
+        self.keys.total(&format!("{}{program}", key::PAST_PROGRAMS)) as usize
     }
 
     /// The totals whose keys are `prefix`, optionally a digest, and a JSON object.

@@ -103,6 +103,10 @@ impl Draft<'_> {
             A::Spawn(child) => {
                 value = json!({"name": self.spawn(id, child, begin.input, step.effect_key)?})
             }
+            A::Fork { name, budget } => {
+                value = json!({"name": self.fork_self(step, name, *budget, begin.input)?})
+            }
+            A::Adopt { fork, state } => self.adopt(step, fork, *state)?,
             A::Subscribe(topic) => self.subscribe(id, topic)?,
             A::Unsubscribe(topic) => self.remove(RecordKey::Subscription(id, topic.clone())),
             A::Cancel(name) => self.cancel_descendant(id, name)?,

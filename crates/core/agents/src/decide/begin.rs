@@ -146,7 +146,10 @@ impl Draft<'_> {
         )
     }
 
-    fn holds_steps(&self, id: AgentId) -> bool {
+    fn holds_steps(&mut self, id: AgentId) -> bool {
+        if self.pause_if_family_spent(id) {
+            return true;
+        }
         let agent = self.agent(id);
         !agent.needs_run() || agent.run.as_ref().is_some_and(|run| run.stop_by.is_some())
     }

@@ -175,7 +175,7 @@ impl Draft<'_> {
         if stored.next().is_some() {
             return false;
         }
-        self.deleted.insert(id);
+        self.delete_member(id);
         if let Some(parent) = parent {
             self.update(parent, |parent| {
                 parent.counts.children = parent.counts.children.saturating_sub(1)

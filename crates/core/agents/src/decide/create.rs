@@ -56,7 +56,7 @@ impl Draft<'_> {
             );
         }
         let new = NewAgent {
-            id: AgentId::new(self.now.0, effect_key.0),
+            id: self.child_id(effect_key),
             namespace: parent.namespace,
             name: parent.name.child(&child.name)?,
             request,
@@ -82,11 +82,17 @@ impl Draft<'_> {
                 agent.entry = (!is_default(&child.entry)).then(|| Arc::new(child.entry.clone()));
             });
             self.update(id, |parent| parent.counts.children += 1);
+            self.unsettle_child(new.id);
         }
         Ok(new.name)
     }
 
-    fn attach(&self, new: &NewAgent) -> Result<Option<AgentId>> {
+    /// The ID of the sub-agent that a step with this effect key creates now.
+    pub fn child_id(&self, effect_key: Id) -> AgentId {
+        AgentId::new(self.now.0, effect_key.0)
+    }
+
+    pub fn attach(&self, new: &NewAgent) -> Result<Option<AgentId>> {
         let problem = match self.table.named(&new.namespace, &new.name) {
             None if self.table.agent(new.id).is_none() => return Ok(None),
             None => "was given another agent's id; repeat the request",
@@ -126,6 +132,7 @@ impl AgentRecord {
             namespace: new.namespace.clone(),
             name: new.name.clone(),
             parent: None,
+            fork: None,
             membership: None,
             program: new.program,
             epochs: ProgramEpochs {
@@ -159,6 +166,7 @@ impl AgentRecord {
             directory: None,
             files: None,
             archives: Box::default(),
+            archived_mail: Box::default(),
             result: None,
             sequence: 0,
             dropped: 0,

@@ -11,6 +11,7 @@ const WARNING_CHARS_MAX: usize = 300;
 impl Draft<'_> {
     pub fn report_files(&mut self, id: AgentId, report: &FileReport) -> CommandReply {
         match report {
+            FileReport::Size { .. } if self.has_outdated_run(id) => {}
             FileReport::Size {
                 bytes,
                 exceeds_quota,
@@ -49,6 +50,11 @@ impl Draft<'_> {
             }
         }
         CommandReply::Done
+    }
+
+    /// See [`crate::AgentRun::outdated`].
+    pub fn has_outdated_run(&self, id: AgentId) -> bool {
+        self.agent(id).run.as_ref().is_some_and(|run| run.outdated)
     }
 
     pub fn update_files(&mut self, id: AgentId, change: impl FnOnce(&mut AgentFiles)) {

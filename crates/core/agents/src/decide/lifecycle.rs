@@ -73,7 +73,8 @@ impl Draft<'_> {
     pub fn block(&mut self, step: &mut StepRecord, reason: AgentReason) {
         if self.is_in_skipped_turn(step) {
             if !step.state.is_finished() {
-                self.end_early(step, super::skipped_turns::skipped_error());
+                let error = self.skipped_error(step.agent);
+                self.end_early(step, error);
             }
             return;
         }
@@ -140,6 +141,7 @@ impl Draft<'_> {
 
     pub fn replace_program(&mut self, id: AgentId, upgrade: &PendingUpgrade) {
         if self.agent(id).program != upgrade.program {
+            self.keep_past_program(id);
             self.update_run(id, |run| run.replace = true);
             self.update_files(id, |files| files.warnings.clear());
             // The new program may use the recorded input. If it does not, it parks again.

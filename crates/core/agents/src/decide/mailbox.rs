@@ -34,6 +34,18 @@ impl Draft<'_> {
         body: &Payload,
         call: Option<Id>,
     ) -> Result<u64> {
+        self.post_tagged(to, from, subject, body, call, None)
+    }
+
+    pub fn post_tagged(
+        &mut self,
+        to: AgentId,
+        from: Option<&AgentName>,
+        subject: Option<&Text>,
+        body: &Payload,
+        call: Option<Id>,
+        task: Option<Box<crate::TaskTag>>,
+    ) -> Result<u64> {
         if let Some(subject) = subject {
             check_name("subject", subject)?;
         }
@@ -60,7 +72,7 @@ impl Draft<'_> {
             }
             self.check_memory(&agent.namespace)?;
         }
-        if wakes {
+        if wakes || self.agent(to).is_dormant() {
             self.set_phase(to, AgentPhase::Active, None);
         }
         let id = self.next_sequence(to);
@@ -71,6 +83,7 @@ impl Draft<'_> {
             subject: subject.cloned(),
             body: body.clone(),
             call,
+            task,
         });
         match receiver {
             Some(step) => self.end_wait(step, Ok(StepResult::Message(message))),

@@ -7,12 +7,14 @@ mod attempts;
 mod begin;
 mod calls;
 mod cancel;
+mod cancelled_turns;
 mod cascade;
 mod create;
 mod cycles;
 mod draft;
 mod files;
 mod finish;
+mod forks;
 mod freezes;
 mod journal;
 mod keys;
@@ -27,6 +29,7 @@ mod resume;
 mod rollout;
 mod runs;
 mod skipped_turns;
+mod tasks;
 mod tickets;
 mod timers;
 mod turns;
@@ -72,6 +75,7 @@ fn dispatch(d: &mut Draft<'_>, command: &AgentCommand) -> Result {
     use AgentCommand as C;
     match command {
         C::Create(new) => return d.create(new),
+        C::Fork(new) => return d.fork(new),
         C::Program(caller, call) => return d.program_call(*caller, call),
         C::Send(namespace, message) => {
             return d.send(namespace, None, message).map(CommandReply::Sent);
@@ -96,6 +100,8 @@ fn dispatch(d: &mut Draft<'_>, command: &AgentCommand) -> Result {
             d.check_schemas(d.known(*agent)?, schemas.as_ref())?;
             return d.call_from_outside(*agent, *id, method, body, *timeout);
         }
+        C::Task(command) => return d.task_command(command),
+        C::CancelTurn(id, of) => return d.cancel_turn(d.known(*id)?, *of).map(CommandReply::Sent),
         C::Answer(id, answer) => return d.answer(d.known(*id)?, answer),
         C::SetKey(namespace, write) => return d.set_key(namespace, write).map(CommandReply::Key),
         C::StartRun(id, instance) => return d.start_run(d.known(*id)?, *instance),

@@ -32,10 +32,10 @@ impl Draft<'_> {
                 ),
             );
         }
-        let budget = resume
-            .budget
-            .or(agent.budget.as_deref().copied().unwrap_or_default());
-        if let Some(problem) = budget.reached(&agent.usage) {
+        let holder = self.agent(self.budget_owner(id));
+        let old = holder.budget.as_deref().copied().unwrap_or_default();
+        let (budget, holder_id) = (resume.budget.or(old), holder.id);
+        if let Some(problem) = budget.reached(&holder.usage) {
             return reject(
                 Reason::WrongState,
                 format!(
@@ -44,11 +44,14 @@ impl Draft<'_> {
                 ),
             );
         }
+        self.update(holder_id, |holder| holder.budget = budget.boxed());
         self.update(id, |agent| {
-            agent.budget = budget.boxed();
             agent.pause = None;
             agent.model_limit = None;
         });
+        if budget != old {
+            self.continue_family(holder_id);
+        }
         self.meter(id);
         if resume.skip_turn {
             return self.skip_turn(id);
@@ -74,6 +77,7 @@ impl Draft<'_> {
 
     /// Activates the agent, unless a step still needs a decision.
     pub fn unpark(&mut self, id: AgentId) {
+        self.unsettle_child(id);
         let remaining = self
             .open_steps(id)
             .iter()

@@ -59,6 +59,7 @@ impl Draft<'_> {
             .any(|it| it.is_paused() || it.is_ending() || it.restored);
         continues
             && !is_held
+            && !self.is_family_spent(id)
             && agent.phase == AgentPhase::Active
             && !agent.lost_ticket
             && agent.counts.stashes <= STASHES_MAX

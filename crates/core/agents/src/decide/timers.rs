@@ -41,8 +41,12 @@ impl Draft<'_> {
                     self.put_step(step);
                 }
                 Some(Record::Type(record)) => self.tick_type(Arc::unwrap_or_clone(record)),
-                Some(Record::TurnArchive(old)) if old.expires() == *at => self.remove(key.clone()),
-                Some(Record::Turn(old)) if old.expires() == *at => self.remove(key.clone()),
+                Some(Record::TurnArchive(old)) if old.expires() == *at => {
+                    self.expire_turns(key, old.last);
+                }
+                Some(Record::Turn(old)) if old.expires() == *at => {
+                    self.expire_turns(key, old.number);
+                }
                 Some(Record::Timer(timer)) => self.fire(Arc::unwrap_or_clone(timer)),
                 Some(Record::Request(request)) if request.due == *at => match request.outcome {
                     Some(_) => self.remove(key.clone()),

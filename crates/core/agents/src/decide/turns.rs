@@ -48,6 +48,7 @@ impl Draft<'_> {
                 usage: self.agent(id).usage,
                 skipped: false,
                 inherited: false,
+                cancelled: None,
             };
             self.update_turns(id, |turns| _ = turns.open.get_or_insert(turn));
             if step.turn == 0 {
@@ -55,6 +56,8 @@ impl Draft<'_> {
                 let last = self.agent(id).turns.as_ref().map_or(0, |turns| turns.last);
                 step.turn = self.stash_number(id, &self.turn_fiber(id)).max(last) + 1;
             }
+        } else {
+            self.note_task_outside_turn(step);
         }
     }
 
@@ -115,13 +118,17 @@ impl Draft<'_> {
             // The stashes of another fiber start at 1 again.
             number: stash.number.max(last + 1),
             sequence: self.next_sequence(id),
-            outcome: bounded(outcome).and(outcome.clone()),
+            outcome: match open.cancelled {
+                Some(_) => Err(crate::task_query::cancelled_error()),
+                None => bounded(outcome).and(outcome.clone()),
+            },
             started: open.started,
             finished: self.now,
             version,
             usage,
             step_count: (steps.len() + shown.len()) as u32,
             steps: shown.into_iter().map(Arc::new).collect(),
+            point: None,
         };
         // A rollout must not blame this version for an operator's skip, or for an earlier version's turn.
         let is_blameless = open.skipped || (open.inherited && record.outcome.is_err());
@@ -151,14 +158,21 @@ impl Draft<'_> {
     /// Replaces turns in memory with the archive that holds them.
     pub fn archive_turns(&mut self, archive: &Arc<TurnArchive>) -> Result<()> {
         let (table, id) = (self.table, self.known(archive.agent)?);
+        // An archive can replace the previous one, whose turns it then includes.
+        let extended = table.turn_archives(id).find(|it| it.first == archive.first);
+        let mut tasks = extended.map_or_else(Vec::new, |it| it.tasks.to_vec());
         for turn in table.turns(id).take_while(|it| it.number <= archive.last) {
+            tasks.extend(crate::ArchivedTask::of(turn));
             self.remove(RecordKey::Turn(id, turn.number));
         }
         let all = table.turn_archives(id);
         for old in all.take_while(|old| old.last + TURNS_KEPT <= archive.last) {
             self.remove(RecordKey::TurnArchive(id, old.first));
         }
-        self.put(Record::TurnArchive(archive.clone()));
+        self.hand_over_points(archive);
+        let mut archive = archive.clone();
+        Arc::make_mut(&mut archive).tasks = tasks.into();
+        self.put(Record::TurnArchive(archive));
         Ok(())
     }
 }

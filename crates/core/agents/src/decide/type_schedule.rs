@@ -73,7 +73,7 @@ impl Draft<'_> {
             return;
         };
         schedule.cursor = self.visit_members(record, &after, &mut |draft, id| {
-            if !draft.agent(id).is_ending()
+            if draft.agent(id).gets_broadcasts()
                 && let Err(error) = draft.send_due(id, due)
             {
                 schedule.error = Some(error.message.into());

@@ -25,6 +25,9 @@ impl Draft<'_> {
                 }
                 next = agent.parent;
             });
+            if next.is_none() {
+                self.charge_family(id, usage);
+            }
         }
     }
 
@@ -48,6 +51,7 @@ impl Draft<'_> {
         );
         let left = self
             .lineage(id)
+            .chain(self.family_holder(id))
             .filter_map(|agent| {
                 let limit = agent.budget.as_ref()?.wall_time?;
                 Some(match limit.0.saturating_sub(agent.usage.wall_time.0) {

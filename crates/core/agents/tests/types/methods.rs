@@ -65,3 +65,13 @@ fn a_new_version_of_the_same_program_inherits_its_methods() {
     assert_eq!(w.chat().serving().number, 2);
     assert_eq!(w.chat().serving().methods(), Some(&schemas("add")));
 }
+
+/// These bytes are part of data format 5.
+#[test]
+fn declared_methods_keep_their_stored_form() {
+    const FIELD: &[u8] = b"\xa8declared\x81\xa1i\xaa{\"add\":{}}";
+    let mut w = deployed();
+    w.declare("alice", "add");
+    let mut records = w.store.values();
+    assert!(records.any(|bytes| bytes.windows(FIELD.len()).any(|it| it == FIELD)));
+}

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
+mod forks;
 mod methods;
 mod rollouts;
 mod scale;

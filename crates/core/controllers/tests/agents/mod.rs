@@ -1,6 +1,7 @@
 //! Tests agents through the state machine and the controller together.
 
 mod cold;
+mod forks;
 mod jobs;
 mod records;
 mod restore;

@@ -44,6 +44,11 @@ pub(crate) fn run_spec(template: &AgentProgram, agent: &AgentRecord, fence: u64)
         program.command = Some(child.command.clone());
         program.args = None;
     }
+    if agent.fork.is_some() {
+        let seed = || AgentIdentity::hash_seed(agent.family()).to_string();
+        let variable = spec.env.entry("PYTHONHASHSEED".to_owned());
+        variable.or_insert_with(seed);
+    }
     spec.grace = Some(template.grace().min(KILL_AFTER));
     spec.agent = Some(Box::new(AgentIdentity {
         id: agent.id,

@@ -156,6 +156,84 @@ fn the_job_of_a_sub_agent_spends_the_budget_of_the_top_level_agent() {
     leader.w.check();
 }
 
+/// Lets the agent finish a turn, and starts its fork `chat/b`.
+fn start_fork(w: &mut World, original: AgentId) -> (AgentId, Meter) {
+    let (subject, timeout) = (None, None);
+    let (caller, mut receive) = step(w, original, StepAction::Receive { subject, timeout });
+    receive.options.turn = true;
+    let stash = prism_agents::NewStash {
+        fiber: "".into(),
+        number: 1,
+        state: Payload::null(),
+        changes: Vec::new(),
+        request: 0,
+        keep: Vec::new(),
+        turn: Some(Ok(Payload::null())),
+        directory: None,
+    };
+    let (receive, stash) = (Box::new(receive), Box::new(stash));
+    for call in [ProgramCall::Begin(receive), ProgramCall::Stash(stash)] {
+        w.ok(table(AgentCommand::Program(caller, call)));
+    }
+    let point = w.state.agents().recent_fork_points(original).next();
+    let new = prism_agents::NewFork {
+        id: AgentId(Id(1 << 65)),
+        name: "chat/b".parse().unwrap(),
+        request: Default::default(),
+        original,
+        point: point.unwrap().clone(),
+        program: None,
+        messages: vec![prism_agents::ForkMessage {
+            subject: None,
+            body: Payload::null(),
+        }],
+        keeps_triggers: false,
+    };
+    w.ok(AgentStateCommand::Fork(Box::new(new), None));
+    start(w, "chat/b")
+}
+
+#[test]
+fn a_fork_is_paused_by_the_limit_that_it_shares_with_its_original() {
+    let (mut leader, root, mut of_root) = with_agent(tokens(10));
+    let (fork, mut of_fork) = start_fork(&mut leader.w, root);
+    of_root.spend(4);
+    leader.read(&of_root);
+    of_fork.spend(6);
+    waits(leader.call(&mut of_fork, 1), BudgetSpent);
+    assert!(agent(&leader.w, fork).is_paused());
+    let (work, budget) = (root.0, tokens(20));
+    assert_eq!(leader.w.state.model_budget_holder(fork.0), Some(work));
+    assert_eq!(leader.w.state.model_budget(fork.0), ModelBudget::default());
+    leader.w.ok(ModelCommand::SetBudget { work, budget });
+    continue_agents(&mut leader.w);
+    assert!(!agent(&leader.w, fork).is_paused());
+}
+
+#[test]
+fn a_fork_takes_over_the_model_calls_and_limit_of_a_deleted_original() {
+    let (mut leader, root, mut of_root) = with_agent(tokens(10));
+    let (fork, _) = start_fork(&mut leader.w, root);
+    let (w, work, budget) = (&mut leader.w, root.0, tokens(20));
+    of_root.spend(4);
+    w.ok(of_root.record());
+    w.ok(ModelCommand::SetBudget { work, budget });
+    let instance = agent(w, root).instance().unwrap();
+    w.ok(table(AgentCommand::Delete(root)));
+    w.ok(AgentStateCommand::StopRun(root));
+    w.report_phase(
+        instance,
+        w.instance(instance).generation,
+        InstancePhase::Gone,
+    );
+    w.ok(AgentStateCommand::EndRun(root));
+    w.now = w.now.after(agent(w, fork).grace);
+    w.ok(table(AgentCommand::Tick));
+    assert!(w.state.agents().agent(root).is_none());
+    assert_eq!(w.state.model_spend(fork.0).tokens(), 4);
+    assert_eq!(w.state.model_budget(fork.0), budget);
+}
+
 #[test]
 fn the_spent_budget_of_a_steps_job_does_not_pause_the_agent() {
     let (mut leader, root, _) = with_agent(tokens(10));

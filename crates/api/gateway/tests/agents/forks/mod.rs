@@ -1,6 +1,7 @@
 //! Forks of past turns, and their lineage.
 
 mod access;
+mod bounds;
 mod resending;
 
 use prism_gateway_kit::{HttpResponse, Request, server};

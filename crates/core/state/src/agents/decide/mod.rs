@@ -1,6 +1,7 @@
 //! Runs the commands of the agent table, and derives events and owners from its changes.
 
 pub(crate) mod credentials;
+pub(crate) mod forks;
 pub(crate) mod jobs;
 pub(crate) mod programs;
 mod quota;
@@ -32,6 +33,7 @@ pub(crate) fn command(
     };
     match command {
         AgentCommand::Create(_)
+        | AgentCommand::Fork(_)
         | AgentCommand::Upgrade(..)
         | AgentCommand::Type(prism_agents::AgentTypeCommand::Deploy(_))
         | AgentCommand::StartRun(..)
@@ -45,6 +47,7 @@ pub(crate) fn command(
                 crate::access::decide::token::check_instance_host_access(d, &program.instance)?;
             }
         }
+        AgentCommand::ArchiveTurns(archive) => forks::check_points(state, archive)?,
         // A takeover or cancellation can overtake the request to park.
         AgentCommand::Park(id, AgentReason::Orphaned, _)
             if !state.agent_needs_takeover(*id, d.now) =>
@@ -137,7 +140,11 @@ fn created(d: &mut ChangeBuilder<'_>, agent: &AgentRecord) {
     };
     d.changes
         .extend(owner.map(|owner| Change::Access(AccessChange::Owner(agent.id.0, owner))));
-    emit(d, agent, "agent.created", "was created");
+    let what = match &agent.fork {
+        Some(origin) => format!("was forked from {} after turn {}", origin.name, origin.turn),
+        None => "was created".to_owned(),
+    };
+    emit(d, agent, "agent.created", &what);
 }
 
 /// Records the event for an agent's new state. Starting, suspending and waking are too frequent to

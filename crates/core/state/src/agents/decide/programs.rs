@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use prism_agents::{AgentChange, AgentCommand, Digest, NewAgent, Record, RecordKey, Upgrade};
+use prism_agents::{
+    AgentChange, AgentCommand, AgentRecord, Digest, NewAgent, Record, RecordKey, Upgrade,
+};
 use prism_spec::AgentProgram;
 use prism_types::{AgentId, Reason, Rejection};
 
@@ -34,22 +36,9 @@ pub(crate) fn upgrade(
     program: &Arc<AgentProgram>,
 ) -> Result<Reply, Rejection> {
     let agent = super::known(d.state, id)?;
-    if agent.namespace != program.instance.namespace || agent.external != program.external {
-        let message = format!(
-            "an upgrade cannot change `namespace` or `external` of agent {}; create a new agent",
-            agent.name
-        );
-        return Err(Rejection::new(Reason::Invalid, message));
-    }
-    let (mut to, mut program) = (to.clone(), Arc::clone(program));
-    // Omitting `rights` must not lift the agent's limits.
-    if program.rights.is_none()
-        && let Some(rights) = d
-            .state
-            .agent_program(agent)
-            .and_then(|old| old.rights.clone())
-    {
-        Arc::make_mut(&mut program).rights = Some(rights);
+    let (mut to, given) = (to.clone(), program);
+    let program = replacement(d.state, agent, given)?;
+    if !Arc::ptr_eq(&program, given) {
         to.program = program.digest();
     }
     admit(d, to.program, &program)?;
@@ -66,6 +55,29 @@ pub(crate) fn upgrade(
         );
     }
     super::run(d, &AgentCommand::Upgrade(id, Box::new(to))).map(Reply::Agent)
+}
+
+/// Checks a program that replaces an agent's, or that its fork gets, and adds the inherited rights.
+pub(super) fn replacement(
+    state: &State,
+    agent: &AgentRecord,
+    program: &Arc<AgentProgram>,
+) -> Result<Arc<AgentProgram>, Rejection> {
+    if agent.namespace != program.instance.namespace || agent.external != program.external {
+        let message = format!(
+            "a new program cannot change `namespace` or `external` of agent {}; create a new agent",
+            agent.name
+        );
+        return Err(Rejection::new(Reason::Invalid, message));
+    }
+    let mut program = Arc::clone(program);
+    // Omitting `rights` must not lift the agent's limits.
+    if program.rights.is_none()
+        && let Some(rights) = state.agent_program(agent).and_then(|it| it.rights.clone())
+    {
+        Arc::make_mut(&mut program).rights = Some(rights);
+    }
+    Ok(program)
 }
 
 pub(super) fn admit(
@@ -153,12 +165,12 @@ pub(crate) fn unused(state: &State, changes: &[Change]) -> Vec<Change> {
         let old = state.agents.agent(id).map(Arc::as_ref);
         if old
             .zip(new)
-            .is_some_and(|(old, new)| old.programs().eq(new.programs()))
+            .is_some_and(|(old, new)| old.kept_programs().eq(new.kept_programs()))
         {
             continue;
         }
         for (agent, count) in [(old, -1), (new, 1)] {
-            for digest in agent.into_iter().flat_map(|agent| agent.programs()) {
+            for digest in agent.into_iter().flat_map(|agent| agent.kept_programs()) {
                 *gained.entry(digest).or_default() += count;
             }
         }

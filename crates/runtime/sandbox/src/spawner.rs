@@ -42,7 +42,7 @@ pub enum SpawnWork<'a> {
 #[derive(Debug, Deserialize)]
 enum ReceivedWork {
     First(u32, Box<Launch>),
-    Exec(Box<ExecTarget>, Program),
+    Exec(Box<ExecTarget>, Box<Program>),
 }
 
 /// Describes the descriptors attached to a request, in field order.

@@ -1,9 +1,11 @@
 //! Calls agents over A2A, in a network namespace without a route out.
 
 use prism_e2e::TestEnv;
-use prism_test_kit::{long, needs};
+use prism_test_kit::{every_test, long, needs};
 
 use crate::attachments::{AS_ROOT, on_machine_as};
+
+every_test!(group(agents), needs(namespaces));
 
 /// Runs a function of `a2a/cases.sh`.
 fn run(case: &str) {

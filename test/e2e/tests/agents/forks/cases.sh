@@ -83,7 +83,7 @@ disk_quota() {
 
 start_solver() { start_server; write_python solver solver.py "$@"; agent run solver.yaml --detach; }
 has_adopted_the_best() {
-    same "$(agent call solver report)" '9 prepared tried-9'
+    same "$(agent call solver report)" '"9 prepared tried-9"'
     same "$(sort outside/effects | paste -sd ' ')" '3 5 9'; has solver children 3
 }
 

@@ -25,8 +25,9 @@ serve_type() { write_exchange "$1" "type: {a2a: true}, ${2:-}"; agent deploy "$1
 # A server with TLS from the cluster's own certificate authority, which it writes to NAME-ca.pem.
 start_cluster() { start "$1" --bootstrap --name="$1" --api="$2:8008" --serf="$2:7946"; healthy "$1" "$1"; }
 new_cluster() { ip address add "$2/32" dev lo; start_cluster "$@"; on "$1" ca issue "$1" --role viewer; }
+whole_log() { agent logs "$1" 2>&1; }
 # hides AGENT TEXT
-hides() { lacks "$2" agent get "$1" -o json; lacks "$2" agent logs "$1" --grep .; }
+hides() { lacks "$2" agent get "$1" -o json; lacks "$2" whole_log "$1"; }
 
 other_namespace() {
     start_server; touch peer-ca.pem; prismctl namespace create books
@@ -52,7 +53,7 @@ two_clusters() {
 
     # Billing's cluster is down before the request, during the work and before the answer.
     held_at order; power_off east; release order
-    soon says 'still trying' agent logs shop; start_cluster east 10.77.0.1
+    soon says 'still trying' whole_log shop; start_cluster east 10.77.0.1
     held_at reserve; power_off east; release reserve; start_cluster east 10.77.0.1
     held_at answer; power_off east; release answer; start_cluster east 10.77.0.1
     soon says '^COMPLETED$' state_of shop

@@ -70,7 +70,7 @@ class AgentClient(unittest.TestCase):
 
     def test_a_fork_resends_only_with_a_plan_and_delivers_its_message(self):
         plan = {"at": 2, "turns": [], "complete": True, "consent": "abc", "obstacle": None}
-        forked = {"agent": {"name": "chat/bob"}, "resent": 1, "message": "9"}
+        forked = {"agent": {"name": "chat/bob"}, "created": True, "resent": 1, "message": "9"}
         agent = self.serve(plan, forked, turn(result="hello"))
         with self.assertRaises(prism.UsageError):
             agent.fork("chat/bob", resend=True)

@@ -113,7 +113,7 @@ class RemoteAgent:
         )
         fork = RemoteAgent(view["agent"]["name"], self._client)
         delivery = fork.message(view["message"]) if view.get("message") else None
-        return RemoteFork(fork, delivery, view["resent"])
+        return RemoteFork(fork, delivery, view["resent"], view["created"])
 
     async def _poll_call(self, id: str, seconds: float, until_blocked: bool) -> Json:
         return await self._call_view("GET", f"calls/{quote(id, safe='')}", None, seconds, until_blocked)

@@ -24,11 +24,15 @@ class ForkPlan(NamedTuple):
 
 
 class RemoteFork(NamedTuple):
-    """A new fork. `delivery` is that of its `message`, and `resent` counts the original's messages."""
+    """A fork. `delivery` is that of its `message`, and `resent` counts the original's messages.
+
+    `created` is false if an equal request had already created the fork.
+    """
 
     agent: RemoteAgent
     delivery: Delivery | None
     resent: int
+    created: bool
 
 
 def resend_fields(plan: ForkPlan, at: int | None) -> dict[str, Any]:

@@ -91,9 +91,10 @@ export class RemoteAgent {
   /** Starts a new agent with the state and files that this one had after a turn. */
   async fork<Result = unknown>(name: string, options: ForkOptions = {}): Promise<RemoteFork<Result>> {
     const request = this.#post("fork", forkFields(name, options), options);
-    const view = await this.#gateway.json<{ agent: { name: string }; message: string | null; resent: number }>(request);
+    const view = await this.#gateway.json<{ agent: { name: string }; message: string | null; resent: number; created: boolean }>(request);
     const agent = new RemoteAgent(this.#gateway, view.agent.name);
-    return { agent, delivery: view.message ? agent.message<Result>(view.message) : undefined, resent: view.resent };
+    const { message, resent, created } = view;
+    return { agent, delivery: message ? agent.message<Result>(message) : undefined, resent, created };
   }
 
   #post(route: string, fields: object, { idempotencyKey = randomUUID(), signal }: RequestOptions): ServerRequest {

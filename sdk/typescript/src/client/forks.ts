@@ -42,6 +42,8 @@ export interface RemoteFork<Result = unknown> {
   delivery: Delivery<Result> | undefined;
   /** The number of the original's messages that the fork was given. */
   resent: number;
+  /** False if an equal request had already created the fork. */
+  created: boolean;
 }
 
 export function forkFields(name: string, { at, message, subject, resend, keepTriggers }: ForkOptions): object {

@@ -41,6 +41,12 @@ pub(super) async fn show(cx: PageContext) -> PageResult {
 pub(super) async fn submit(cx: PageContext, form: FormData) -> PageResult {
     let agent = fetch_agent(&cx).await?;
     match create(&cx, &agent, &form).await {
+        // The API returns the earlier fork of an equal request, which may have moved on since.
+        Ok(forked) if !forked.created => {
+            let name = &forked.agent.name;
+            let problem = format!("the fork {name} already exists; choose another name");
+            render(&cx, &agent, form, Some(PageError::invalid(problem))).await
+        }
         Ok(forked) => cx.redirect(&agent_url(&cx, &forked.agent, "", &[])),
         Err(error) if error.status.is_client_error() => {
             render(&cx, &agent, form, Some(error)).await

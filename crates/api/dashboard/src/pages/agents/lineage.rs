@@ -101,11 +101,17 @@ fn row(cx: &PageContext, agent: &AgentView, name: Cell) -> Vec<Cell> {
     vec![
         name,
         Cell::state(agent.state),
-        Cell::optional(agent.forked_from.as_ref().map(describe)),
+        Cell::optional(describe(agent)),
         Cell::ago(cx, agent.created),
     ]
 }
 
-pub(super) fn describe(source: &ForkSource) -> String {
-    format!("{} after turn {}", source.agent, source.turn)
+/// The agent and turn that a fork started from.
+pub(super) fn describe(agent: &AgentView) -> Option<String> {
+    let source = agent.forked_from.as_ref()?;
+    // A sub-agent was forked by its parent's program, during the next turn.
+    Some(match agent.parent {
+        Some(_) => format!("{} in turn {}", source.agent, source.turn + 1),
+        None => format!("{} after turn {}", source.agent, source.turn),
+    })
 }

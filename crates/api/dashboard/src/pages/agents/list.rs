@@ -67,8 +67,7 @@ pub(super) fn table(cx: &PageContext, label: &str, agents: &[AgentView]) -> Tabl
     let mut table = Table::new(cx, label, columns);
     for agent in agents {
         let version = agent.version.map(|number| format!("version {number}"));
-        let source = agent.forked_from.as_ref();
-        let origin = source.map(|it| format!("fork of {}", lineage::describe(it)));
+        let origin = lineage::describe(agent).map(|it| format!("fork of {it}"));
         let row = vec![
             Cell::link(&agent.name, agent_url(cx, agent, "", &[]))
                 .note(format::join(version.iter().chain(&origin))),

@@ -253,6 +253,7 @@ fn a_deleted_original_stays_in_the_lineage() {
     };
     let agent = AgentView {
         forked_from: Some(source.clone()),
+        parent: None,
         ..AgentView::sample()
     };
     let cx = PageContext::for_test("/ui/agents/a");

@@ -109,10 +109,11 @@ pub(super) async fn run(args: &ForkArgs, server: &Server, out: &CliOutput) -> Re
     let answer = match &spec {
         Some(spec) => {
             let limit = TimeLimit::start(None);
-            spec.submit(request.untyped(), limit, out).await?
+            spec.submit(request.untyped(), limit, out).await
         }
-        None => server.request(request).await?,
+        None => server.request(request).await,
     };
+    let answer = answer.map_err(|e| fork_plan::advise(e, &original))?;
     report(&answer, args.wait, server, out).await
 }
 

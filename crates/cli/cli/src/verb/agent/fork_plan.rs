@@ -4,6 +4,7 @@ use prism_api::agent::{AgentView, ForkPlan, LaterTurn};
 use prism_api::{ApiRequest, routes};
 use prism_types::Reason;
 
+use super::advice;
 use crate::exit::Failure;
 use crate::output::{CliOutput, Format, Table, human, text};
 use crate::prompt;
@@ -16,13 +17,20 @@ fn request(original: &AgentView, at: Option<u64>) -> ApiRequest<(), ForkPlan> {
         .maybe("at", at)
 }
 
+/// The original exists, so a missing object is most likely the turn.
+pub(super) fn advise(failure: Failure, original: &AgentView) -> Failure {
+    let is_missing = failure.reason() == Some(Reason::NotFound);
+    failure.or_next(is_missing.then(|| advice::command("turns", original)))
+}
+
 pub(super) async fn list(
     original: &AgentView,
     at: Option<u64>,
     server: &Server,
     out: &CliOutput,
 ) -> Result<(), Failure> {
-    let (plan, answer) = server.fetch(request(original, at)).await?;
+    let fetched = server.fetch(request(original, at)).await;
+    let (plan, answer) = fetched.map_err(|e| advise(e, original))?;
     match out.format {
         Format::Table => out.print(&(describe(&original.name, &plan) + "\n")),
         _ => out.doc(&answer, Table::fields),
@@ -37,7 +45,8 @@ pub(super) async fn accept(
     server: &Server,
     out: &CliOutput,
 ) -> Result<ForkPlan, Failure> {
-    let plan = server.call(request(original, at)).await?;
+    let plan = server.call(request(original, at)).await;
+    let plan = plan.map_err(|e| advise(e, original))?;
     if let Some(obstacle) = &plan.obstacle {
         let problem = format!("cannot resend the later messages: {obstacle}");
         return Err(Failure::internal(problem)

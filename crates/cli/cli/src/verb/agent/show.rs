@@ -69,7 +69,11 @@ pub(super) fn agents(items: Vec<AgentView>) -> Table {
 /// The agent and turn that a fork started from.
 pub(super) fn origin(agent: &AgentView) -> Option<String> {
     let source = agent.forked_from.as_ref()?;
-    Some(format!("{} after turn {}", source.agent, source.turn))
+    // A sub-agent was forked by its parent's program, during the next turn.
+    Some(match agent.parent {
+        Some(_) => format!("{} in turn {}", source.agent, source.turn + 1),
+        None => format!("{} after turn {}", source.agent, source.turn),
+    })
 }
 
 pub(super) fn steps(items: &[Value]) -> Result<Table, Failure> {

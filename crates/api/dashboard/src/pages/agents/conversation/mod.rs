@@ -62,11 +62,8 @@ impl Conversation {
     /// `page` has the newest turn first.
     fn new(cx: &PageContext, agent: &AgentView, page: Page<Turn>, calls: TurnCalls) -> Self {
         let turns = page.items.iter().rev();
-        let source = agent.forked_from.as_ref();
         Self {
-            origin: source
-                .filter(|_| page.next.is_none())
-                .map(lineage::describe),
+            origin: lineage::describe(agent).filter(|_| page.next.is_none()),
             turns: turns
                 .map(|turn| TurnCard::new(cx, agent, turn, &calls))
                 .collect(),

@@ -63,6 +63,8 @@ async def test_a_method_is_a_tool_with_its_schema():
         schema = jsonschema.Draft202012Validator(add.input_schema)
         valid, invalid = ({"key": "ada", "input": {"amount": amount}} for amount in (2, "two"))
         assert schema.is_valid(valid) and not schema.is_valid(invalid)
+        # A new agent refuses the call when it starts, and a known one before the call is queued.
+        assert (await call(client, add.name, fails=True, **invalid))["error"]["code"] == "invalid"
         assert (await call(client, add.name, fails=True, **invalid))["reason"] == "invalid"
         for _ in range(2):
             assert (await call(client, add.name, idempotency_key="once", **valid))["result"] == 2
@@ -104,5 +106,5 @@ async def test_caller_tokens_have_separate_agents_under_one_key():
 
 
 def test_the_cli_lists_what_a_token_may_call():
-    assert prismctl("agent types").split()[-2:] == ["yes", "add,add_if_approved,erhöhe"]
+    assert prismctl("agent types").split()[-3:-1] == ["yes", "add,add_if_approved,erhöhe"]
     assert "Add to the total." in prismctl("agent types counter")

@@ -77,7 +77,7 @@ hidden_token() {
     prismctl secret set peer-token < shop.token
     local url=https://east.test:8008/a2a/default/ledger network="network: [east.test, '10.77.0.1:8008']"
     start_caller untrusting "{url: '$url', texts: [a]}" "$network, secrets: [peer-token]"
-    start_caller hidden "{url: '$url', texts: [b]}" "$network, secrets: [{name: peer-token, host: east.test}]"
+    start_caller hidden "{url: '$url', texts: [b]}" "$network, secrets: [{name: peer-token, host: 'east.test:8008'}]"
     answers untrusting untrusted; answers hidden 'booked b'
 }
 

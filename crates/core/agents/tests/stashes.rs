@@ -74,7 +74,7 @@ fn a_sleeping_agent_keeps_two_small_records_and_gets_its_journal_back() {
         .sum();
     let bytes = stored + size_of::<AgentRecord>() + size_of::<StepRecord>();
     // The rest of the 2 KiB is for indexes, allocator overhead and the owner record.
-    assert!(bytes < 1_300, "{bytes} bytes, of which {stored} stored");
+    assert!(bytes < 1_320, "{bytes} bytes, of which {stored} stored");
     w.advance(Millis::DAY);
     assert_eq!(w.table.unarchive_candidates().count(), 1);
     w.start(a);

@@ -269,6 +269,10 @@ impl Draft<'_> {
         if self.may_have_run(&step) {
             return Ok(self.hold_restored(step));
         }
+        if self.is_shared_cleanup(&step) {
+            self.end_cleanup(step.agent);
+            return Ok(CommandReply::Held);
+        }
         self.start_attempt(step, begin, token)
     }
 

@@ -204,6 +204,14 @@ impl Draft<'_> {
     }
 
     pub fn cancel(&mut self, id: AgentId, reason: AgentReason) {
+        let message = match reason {
+            AgentReason::ParentFinished => "the parent agent finished or was cancelled",
+            _ => "cancelled by request",
+        };
+        self.cancel_because(id, reason, message);
+    }
+
+    pub fn cancel_because(&mut self, id: AgentId, reason: AgentReason, message: &str) {
         let agent = self.agent(id);
         if agent.phase == AgentPhase::Failed {
             return self.update(id, |agent| agent.abandoned = true);
@@ -211,13 +219,9 @@ impl Draft<'_> {
         if agent.is_ending() {
             return;
         }
-        let message = match reason {
-            AgentReason::ParentFinished => "the parent agent finished or was cancelled",
-            _ => "cancelled by request",
-        };
         let cause = Some(AgentCause::new(reason, message));
         // An agent that never ran has nothing to clean up, and a parked one cannot replay.
-        if agent.fence == 0 || agent.phase == AgentPhase::Parked {
+        if agent.fence == 0 || agent.phase == AgentPhase::Parked || self.is_idle_fork(id) {
             return self.set_phase(id, AgentPhase::Cancelled, cause);
         }
         let deadline = self.now.after(agent.grace);

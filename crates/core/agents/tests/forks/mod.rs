@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
 mod budgets;
+mod cleanup;
 mod copies;
 mod format;
 mod points;

@@ -1,6 +1,7 @@
 //! Leaves fork points, and creates forks for operators and for programs.
 
 mod budget;
+mod cleanup;
 mod copy;
 mod create;
 mod points;

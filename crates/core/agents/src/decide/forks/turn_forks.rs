@@ -10,8 +10,8 @@ use super::copy::check_obstacle;
 use crate::decide::{Draft, Result, check_limit, reject};
 use crate::limits::TURN_FORKS_MAX;
 use crate::{
-    AgentCause, AgentName, AgentPhase, AgentReason, AgentRecord, Budget, Digest, ForkAdoption,
-    NewChild, Payload, Record, RecordKey, StashRecord, StepRecord, Text, TurnRecord,
+    AgentName, AgentReason, AgentRecord, Budget, Digest, ForkAdoption, NewChild, Payload, Record,
+    RecordKey, StashRecord, StepRecord, Text, TurnRecord,
 };
 
 impl Draft<'_> {
@@ -96,8 +96,9 @@ impl Draft<'_> {
             (it.forked_turn, it.fork_count, it.adoption) = (0, 0, None);
         });
         if has_forks {
+            let message = "the turn that created this fork has ended";
             for fork in self.turn_forks(id) {
-                self.end_fork(fork);
+                self.cancel_because(fork, AgentReason::ParentFinished, message);
             }
         }
         Ok(())
@@ -107,17 +108,6 @@ impl Draft<'_> {
     fn turn_forks(&self, id: AgentId) -> Vec<AgentId> {
         let forks = self.table.children(id).filter(|it| it.fork.is_some());
         Vec::from_iter(forks.map(|it| it.id))
-    }
-
-    /// A fork between turns gets no cleanup, which could undo steps that it shares with its parent.
-    fn end_fork(&mut self, id: AgentId) {
-        let fork = self.agent(id);
-        if fork.open_turn().is_some() || fork.is_ending() {
-            return self.cancel(id, AgentReason::ParentFinished);
-        }
-        let message = "the turn that created this fork has ended";
-        let cause = AgentCause::new(AgentReason::ParentFinished, message);
-        self.set_phase(id, AgentPhase::Cancelled, Some(cause));
     }
 
     /// Takes the fork's files and state, and stops the process, which still has the old ones.

@@ -21,6 +21,12 @@ fn after_turn() -> TestCluster {
     c.run(team(false));
     c.run(create(1, "namespace: team"));
     c.advance(2);
+    begin_turn(&mut c);
+    end_turn(&mut c, 1);
+    c
+}
+
+fn begin_turn(c: &mut TestCluster) {
     c.run(send("a1"));
     let mut receive = step(StepAction::Receive {
         subject: None,
@@ -28,13 +34,16 @@ fn after_turn() -> TestCluster {
     });
     receive.options.turn = true;
     c.run(c.call(ProgramCall::Begin(Box::new(receive))));
+}
+
+fn end_turn(c: &mut TestCluster, number: u64) {
     c.run(c.call(ProgramCall::Files(FileReport::Size {
         bytes: FILES,
         exceeds_quota: false,
     })));
     c.run(c.call(ProgramCall::Stash(Box::new(NewStash {
         fiber: "".into(),
-        number: 1,
+        number,
         state: Payload::null(),
         changes: Vec::new(),
         request: 0,
@@ -42,7 +51,6 @@ fn after_turn() -> TestCluster {
         turn: Some(Ok(Payload::null())),
         directory: Some(BlobRef::of(b"files")),
     }))));
-    c
 }
 
 fn send(to: &str) -> Command {
@@ -71,12 +79,17 @@ fn fork(c: &TestCluster) -> Command {
 
 /// Sets a disk quota that leaves this many bytes free.
 fn leave_free(c: &mut TestCluster, bytes: u64) {
+    limit(c, bytes, None);
+}
+
+fn limit(c: &mut TestCluster, free_bytes: u64, agents: Option<u32>) {
     let name: Name = "team".parse().unwrap();
     let used = c.state.usage(&name).resources.disk.0;
     c.run(Command::Access(AccessCommand::PutNamespace {
         name,
         quota: Quota {
-            disk: Some(Bytes(used + bytes)),
+            disk: Some(Bytes(used + free_bytes)),
+            agents,
             ..Quota::default()
         },
         new: None,
@@ -130,6 +143,34 @@ fn a_fork_needs_quota_for_its_whole_directory() {
     leave_free(&mut c, FILES);
     c.run(fork(&c));
     c.advance(1);
+}
+
+#[test]
+fn the_forks_of_an_earlier_turn_leave_their_quota_to_those_that_replace_them() {
+    let fork_self = |c: &TestCluster, name: &str| {
+        let mut step = step(StepAction::Fork {
+            name: name.parse().unwrap(),
+            budget: Default::default(),
+        });
+        step.name = name.into();
+        c.call(ProgramCall::Begin(Box::new(step)))
+    };
+    for (free_bytes, agents) in [(FILES, None), (10 * FILES, Some(2))] {
+        let mut c = after_turn();
+        limit(&mut c, free_bytes, agents);
+        for turn in 2..=3 {
+            begin_turn(&mut c);
+            c.run(fork_self(&c, "x"));
+            assert_eq!(c.refusal(&fork_self(&c, "y")), Reason::LimitReached);
+            end_turn(&mut c, turn);
+        }
+        c.advance(1);
+        let forks = c.state.agents().children(AGENT);
+        assert_eq!(
+            Vec::from_iter(forks.map(|it| it.name.as_str())),
+            ["a1/t3-x"]
+        );
+    }
 }
 
 #[test]

@@ -48,6 +48,18 @@ pub(crate) fn fork(
     super::run(d, &AgentCommand::Fork(Box::new(new))).map(Reply::Agent)
 }
 
+/// The forks of earlier turns, which are deleted when a program creates this fork. They must not
+/// count against its quota, because a refusal would keep them for ever.
+pub(super) fn replaced_by<'a>(
+    state: &'a State,
+    agent: &AgentRecord,
+) -> impl Iterator<Item = &'a Arc<AgentRecord>> + use<'a> {
+    let turn = agent.fork.as_ref().map(|origin| origin.turn);
+    let parent = agent.parent.filter(|_| turn.is_some());
+    let siblings = (parent.into_iter()).flat_map(move |it| state.agents.children(it));
+    siblings.filter(move |it| it.fork.as_ref().is_some_and(|it| Some(it.turn) < turn))
+}
+
 /// Refuses a new agent whose files exceed the disk quota. A fork counts its whole directory, because
 /// it may outlive its original or rewrite every file.
 pub(super) fn check_disk(state: &State, agent: &AgentRecord) -> Result<(), Rejection> {
@@ -56,7 +68,9 @@ pub(super) fn check_disk(state: &State, agent: &AgentRecord) -> Result<(), Rejec
     let Some(quota) = quota.filter(|_| bytes > 0) else {
         return Ok(());
     };
-    let used = state.usage(namespace).resources.disk;
+    let freed = replaced_by(state, agent).map(|it| it.directory_bytes());
+    let used = state.usage(namespace).resources.disk.0;
+    let used = Bytes(used.saturating_sub(freed.sum()));
     if used.0.saturating_add(bytes) <= quota.0 {
         return Ok(());
     }

@@ -132,26 +132,30 @@ pub(crate) fn skip_missed(state: &State, now: TimeMs) -> Vec<Change> {
     skipped.collect()
 }
 
-/// Refuses a decision that creates more agents than their namespace's quota allows.
+/// Refuses a decision that creates more agents or files than their namespace's quota allows.
 pub(crate) fn check_quota(state: &State, decision: &Decision) -> Result<(), Rejection> {
-    let mut created = BTreeMap::<&Name, usize>::new();
+    let mut created = BTreeMap::<&Name, Vec<&AgentRecord>>::new();
     for change in &decision.changes {
         if let AgentChange::Transition(None, agent) = change {
             super::forks::check_disk(state, agent)?;
-            *created.entry(&agent.namespace).or_default() += 1;
+            created.entry(&agent.namespace).or_default().push(agent);
         }
     }
     created
         .into_iter()
-        .try_for_each(|(namespace, count)| check_room(state, namespace, count))
+        .try_for_each(|(namespace, new)| check_room(state, namespace, &new))
 }
 
-fn check_room(state: &State, namespace: &Name, more: usize) -> Result<(), Rejection> {
-    let limit = state.namespace(namespace).and_then(|it| it.quota.agents);
-    let used = state.agents.count_in(namespace);
-    let Some(max) = limit.filter(|max| used + more > *max as usize) else {
+fn check_room(state: &State, namespace: &Name, new: &[&AgentRecord]) -> Result<(), Rejection> {
+    let Some(max) = state.namespace(namespace).and_then(|it| it.quota.agents) else {
         return Ok(());
     };
+    let replaced = (new.iter()).flat_map(|it| super::forks::replaced_by(state, it));
+    let used = state.agents.count_in(namespace);
+    let used = used.saturating_sub(replaced.count());
+    if used + new.len() <= max as usize {
+        return Ok(());
+    }
     let message = format!(
         "quota of namespace {namespace}: agents {used} of {max} in use; remove some or raise the quota"
     );

@@ -92,6 +92,19 @@ impl State {
         })
     }
 
+    /// An agent that the token has run and that this agent's budget binds: itself, or another member
+    /// of its family.
+    pub(crate) fn spender_run_by<'a>(
+        &'a self,
+        agent: &'a AgentRecord,
+        token: TokenId,
+    ) -> Option<&'a AgentRecord> {
+        let family = agent.parent.is_none().then(|| agent.family());
+        let members = (family.into_iter()).flat_map(|it| self.agents.family_members(it));
+        let members = members.filter_map(|id| Some(&**self.agents.agent(id)?));
+        (std::iter::once(agent).chain(members)).find(|it| self.is_agent_runner(it, token))
+    }
+
     /// The principal of the user who created a token without being an administrator. Otherwise a
     /// login that runs an agent could create a second token to approve the agent's requests.
     fn creating_user(&self, agent: &AgentRecord, token: TokenId) -> Option<TokenId> {

@@ -214,7 +214,7 @@ impl State {
         }
     }
 
-    /// Passes a family's total and limits on to the fork that takes over its budget.
+    /// Passes a family's total, limits and meters on to the fork that takes over its budget.
     fn remove_model_agent(&self, id: AgentId, changes: &[Change], out: &mut Vec<Change>) {
         self.remove_model_work(id.0, out);
         let is_holder = |it: &AgentRecord| self.top_level_work(it.id.0) == id.0;
@@ -236,6 +236,15 @@ impl State {
         if budget != ModelBudget::default() {
             let kept = BudgetOverride::of(budget, self.declared_model_budget(heir.0));
             out.push(ModelChange::Budget(heir.0, kept.map(Box::new)).into());
+        }
+        // A running fork's meter would otherwise count for the removed agent, and so for no limit.
+        let marks = self.models.marks.iter();
+        for (meter, mark) in marks.filter(|(_, it)| it.attribution.lineage.last() == Some(&id.0)) {
+            let mut mark = Box::new(mark.clone());
+            let lineage = &mut mark.attribution.lineage;
+            lineage.retain(|it| ![id.0, heir.0].contains(it));
+            lineage.push(heir.0);
+            out.push(ModelChange::Mark(*meter, Some(mark)).into());
         }
     }
 

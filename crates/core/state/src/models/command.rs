@@ -87,7 +87,7 @@ fn check_work(d: &ChangeBuilder<'_>, work: Id) -> Result<(), Rejection> {
     }
     if let Some(actor) = &d.actor
         && let Some(agent) = state.agents.agent(AgentId(state.top_level_work(work)))
-        && state.is_agent_runner(agent, actor.token)
+        && let Some(agent) = state.spender_run_by(agent, actor.token)
     {
         let message = format!(
             "token {:?} has run agent {}, so it cannot change its model budget; use another token",

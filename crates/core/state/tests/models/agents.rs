@@ -175,10 +175,14 @@ fn start_fork(w: &mut World, original: AgentId) -> (AgentId, Meter) {
     for call in [ProgramCall::Begin(receive), ProgramCall::Stash(stash)] {
         w.ok(table(AgentCommand::Program(caller, call)));
     }
+    add_fork(w, original, "chat/b")
+}
+
+fn add_fork(w: &mut World, original: AgentId, fork_name: &str) -> (AgentId, Meter) {
     let point = w.state.agents().recent_fork_points(original).next();
     let new = prism_agents::NewFork {
-        id: AgentId(Id(1 << 65)),
-        name: "chat/b".parse().unwrap(),
+        id: AgentId(Id((1 << 65) + w.state.agents().agent_count() as u128)),
+        name: fork_name.parse().unwrap(),
         request: Default::default(),
         original,
         point: point.unwrap().clone(),
@@ -190,7 +194,21 @@ fn start_fork(w: &mut World, original: AgentId) -> (AgentId, Meter) {
         keeps_triggers: false,
     };
     w.ok(AgentStateCommand::Fork(Box::new(new), None));
-    start(w, "chat/b")
+    start(w, fork_name)
+}
+
+/// Deletes a running agent.
+fn remove(leader: &mut Leader, id: AgentId) {
+    let (instance, grace) = (agent(&leader.w, id).instance(), agent(&leader.w, id).grace);
+    leader.run(table(AgentCommand::Delete(id)));
+    leader.run(AgentStateCommand::StopRun(id));
+    let (w, instance) = (&mut leader.w, instance.unwrap());
+    let generation = w.instance(instance).generation;
+    w.report_phase(instance, generation, InstancePhase::Gone);
+    leader.run(AgentStateCommand::EndRun(id));
+    leader.w.now = leader.w.now.after(grace);
+    leader.run(table(AgentCommand::Tick));
+    assert!(leader.w.state.agents().agent(id).is_none());
 }
 
 #[test]
@@ -218,20 +236,25 @@ fn a_fork_takes_over_the_model_calls_and_limit_of_a_deleted_original() {
     of_root.spend(4);
     w.ok(of_root.record());
     w.ok(ModelCommand::SetBudget { work, budget });
-    let instance = agent(w, root).instance().unwrap();
-    w.ok(table(AgentCommand::Delete(root)));
-    w.ok(AgentStateCommand::StopRun(root));
-    w.report_phase(
-        instance,
-        w.instance(instance).generation,
-        InstancePhase::Gone,
-    );
-    w.ok(AgentStateCommand::EndRun(root));
-    w.now = w.now.after(agent(w, fork).grace);
-    w.ok(table(AgentCommand::Tick));
-    assert!(w.state.agents().agent(root).is_none());
-    assert_eq!(w.state.model_spend(fork.0).tokens(), 4);
-    assert_eq!(w.state.model_budget(fork.0), budget);
+    remove(&mut leader, root);
+    assert_eq!(leader.w.state.model_spend(fork.0).tokens(), 4);
+    assert_eq!(leader.w.state.model_budget(fork.0), budget);
+}
+
+#[test]
+fn a_running_fork_stays_under_the_shared_limit_when_its_original_is_deleted() {
+    let (mut leader, root, _) = with_agent(tokens(10));
+    let (heir, _) = start_fork(&mut leader.w, root);
+    let (_, mut meter) = add_fork(&mut leader.w, root, "chat/c");
+    meter.spend(4);
+    leader.read(&meter);
+    leader.commit();
+    meter.spend(3);
+    leader.read(&meter);
+    remove(&mut leader, root);
+    meter.spend(3);
+    waits(leader.call(&mut meter, 1), BudgetSpent);
+    assert_eq!(leader.w.state.model_spend(heir.0).tokens(), 10);
 }
 
 #[test]

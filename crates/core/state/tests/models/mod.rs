@@ -173,7 +173,11 @@ impl Leader {
     }
 
     fn commit(&mut self) {
-        let command = Command::from(ModelCommand::Record(self.admission.uncommitted()));
+        self.run(ModelCommand::Record(self.admission.uncommitted()));
+    }
+
+    fn run(&mut self, command: impl Into<Command>) {
+        let command = command.into();
         let decided = decide(&self.w.state, &command, self.w.now).unwrap();
         self.w.ok(command);
         self.admission.observe(&decided.changes);

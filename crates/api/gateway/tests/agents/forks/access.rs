@@ -89,3 +89,17 @@ async fn a_program_needs_the_right_to_spawn_its_forks() {
     let step = json!({"name": "calls/fork", "fork": {"name": "try"}});
     assert_eq!(client.step(step).await["error"]["code"], "forbidden");
 }
+
+#[tokio::test]
+async fn a_token_that_runs_a_fork_cannot_raise_the_shared_budget_through_the_original() {
+    let server = server().await;
+    let owner = Client::submitter(&server).await;
+    owner.start("a", json!({"budget": {"cost": 1}})).await;
+    owner.serve_turns(1..=1).await;
+    let runner = with_token(&server, json!({"name": "ops", "role": "operator"})).await;
+    runner.fork(json!({"name": "b"})).await.ok();
+    let raise = |cost: u32| runner.post("agents/a/resume", json!({"budget": {"cost": cost}}));
+    raise(2).await.ok();
+    runner.post("agents/b/start", "").await.ok();
+    raise(3).await.error(403);
+}

@@ -174,24 +174,23 @@ pub(super) fn check_supervisor(
     };
     let agent = super::known(d.state, *id)?;
     check_creator(d.state, agent, actor.token)?;
-    if !d.state.is_agent_runner(agent, actor.token) {
-        return Ok(());
-    }
-    let action = match command {
-        AgentCommand::Answer(_, answer) if answer.outcome == ApprovalOutcome::Approved => {
-            "approve its requests"
-        }
-        AgentCommand::Resume(_, resume) if answers_approval(d.state, agent, resume) => {
-            "record the result of its approvals"
+    let is_runner = d.state.is_agent_runner(agent, actor.token);
+    let (agent, action) = match command {
+        AgentCommand::Answer(_, answer)
+            if is_runner && answer.outcome == ApprovalOutcome::Approved =>
+        {
+            (agent, "approve its requests")
         }
         AgentCommand::Resume(_, resume)
-            if (d.state.agents.budget_holder(agent))
-                .map_or(agent, Arc::as_ref)
-                .budget
-                .as_deref()
-                .is_some_and(|old| raises(old, &resume.budget)) =>
+            if is_runner && answers_approval(d.state, agent, resume) =>
         {
-            "raise its budget"
+            (agent, "record the result of its approvals")
+        }
+        AgentCommand::Resume(_, resume) if raises_budget(d.state, agent, &resume.budget) => {
+            match d.state.spender_run_by(agent, actor.token) {
+                Some(spender) => (spender, "raise its budget"),
+                None => return Ok(()),
+            }
         }
         _ => return Ok(()),
     };
@@ -230,10 +229,12 @@ fn answers_approval(state: &State, agent: &AgentRecord, resume: &Resume) -> bool
         })
 }
 
-fn raises(old: &Budget, new: &Budget) -> bool {
+fn raises_budget(state: &State, agent: &AgentRecord, new: &Budget) -> bool {
     fn above<T: Ord>(old: Option<T>, new: Option<T>) -> bool {
         old.is_some() && new > old
     }
+    let holder = state.agents.budget_holder(agent).map_or(agent, Arc::as_ref);
+    let old = holder.budget.as_deref().copied().unwrap_or_default();
     above(old.cpu_time, new.cpu_time)
         || above(old.wall_time, new.wall_time)
         || above(old.tokens, new.tokens)

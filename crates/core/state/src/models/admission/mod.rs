@@ -14,7 +14,7 @@ use prism_types::{Id, Millis, NodeId, NodeState, TimeMs};
 
 use super::WideSpend;
 use super::limits::ModelScope;
-use super::record::MeterReport;
+use super::record::{MeterMark, MeterReport};
 use crate::ledger::set_entry;
 use crate::{Change, DataFormat, ModelChange, State};
 use meter::LiveMeter;
@@ -143,7 +143,23 @@ impl CallAdmission {
         for change in changes {
             if let Change::Model(ModelChange::Mark(id, Some(mark))) = change {
                 self.edit(mark.node, *id, |meter| meter.set_mark(mark));
+                self.reattribute(*id, mark);
             }
+        }
+    }
+
+    /// Moves a meter's pending calls to the scopes of its mark, which change when a fork takes over
+    /// its family's budget.
+    fn reattribute(&mut self, id: Id, mark: &MeterMark) {
+        let meters = self.meters.get_mut(&mark.node);
+        if let Some(meter) = meters.and_then(|it| it.get_mut(&id))
+            && meter.attribution != mark.attribution
+        {
+            let (pending, none) = (meter.pending(), Default::default());
+            replace_pending(&mut self.pending, &meter.scopes, pending, none);
+            meter.attribution.clone_from(&mark.attribution);
+            meter.scopes = meter.attribution.scopes();
+            replace_pending(&mut self.pending, &meter.scopes, none, pending);
         }
     }
 

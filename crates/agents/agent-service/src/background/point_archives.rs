@@ -8,7 +8,7 @@ use prism_agents::{ArchivedPoints, BlobRef, ForkPoint, Payload};
 use prism_state::State;
 use prism_types::{AgentId, Name, Rejection, named};
 
-use super::turn_archives::COMPRESSION_LEVEL;
+use super::turn_archives::compress;
 use crate::service::{find, internal};
 use crate::turns::is_lost;
 use crate::{AgentService, Result};
@@ -115,11 +115,7 @@ async fn store(
     let payloads = points.iter().flat_map(|it| it.payloads());
     let payloads = BTreeSet::from_iter(payloads.filter_map(Payload::blob));
     let encoded = named::append(&points, Vec::new()).map_err(internal)?;
-    let compress = move || zstd::bulk::compress(&encoded, COMPRESSION_LEVEL);
-    let body = prism_spawn::blocking(compress)
-        .await
-        .map_err(internal)?
-        .map_err(internal)?;
+    let body = compress(encoded).await?;
     let (payloads, directories) = (Vec::from_iter(payloads), Vec::from_iter(directories));
     let blobs = service.control.blobs();
     let blob = (blobs.put_point_archive(namespace, &body, &payloads, &directories)).await?;

@@ -19,7 +19,13 @@ const BYTES_MAX: usize = 4 << 20;
 const EXTEND_BYTES_MAX: u64 = 256 << 10;
 /// An archive expires with its last turn, so this is how much longer its first is kept.
 const EXTEND_AGE_MAX: Millis = Millis::DAY;
-pub(super) const COMPRESSION_LEVEL: i32 = 3;
+const COMPRESSION_LEVEL: i32 = 3;
+
+pub(super) async fn compress(bytes: Vec<u8>) -> Result<Vec<u8>> {
+    let compress = move || zstd::bulk::compress(&bytes, COMPRESSION_LEVEL);
+    let compressed = prism_spawn::blocking(compress).await.map_err(internal)?;
+    compressed.map_err(internal)
+}
 
 pub(super) async fn archive(service: &AgentService, id: AgentId) -> Result<()> {
     let read = |s: &State| -> Result<_> {
@@ -63,12 +69,7 @@ pub(super) async fn archive(service: &AgentService, id: AgentId) -> Result<()> {
     let (Some(first), Some(last)) = (views.first(), views.last()) else {
         return Ok(());
     };
-    let text = Json::of(&views).into_string();
-    let compress = move || zstd::bulk::compress(text.as_bytes(), COMPRESSION_LEVEL);
-    let content = prism_spawn::blocking(compress)
-        .await
-        .map_err(internal)?
-        .map_err(internal)?;
+    let content = compress(Json::of(&views).into_string().into_bytes()).await?;
     let message_id = |view: &TurnView| view.message.parse().ok();
     let archive = TurnArchive {
         agent: id,

@@ -128,3 +128,15 @@ wire! {
         pub preview: Option<String>,
     }
 }
+
+impl AgentView {
+    /// Names the agent and turn that a fork started from, such as `shop after turn 3`.
+    pub fn fork_origin(&self) -> Option<String> {
+        let source = self.forked_from.as_ref()?;
+        // A sub-agent was forked by its parent's program, during the next turn.
+        Some(match self.parent {
+            Some(_) => format!("{} in turn {}", source.agent, source.turn + 1),
+            None => format!("{} after turn {}", source.agent, source.turn),
+        })
+    }
+}

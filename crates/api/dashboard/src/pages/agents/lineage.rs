@@ -101,17 +101,7 @@ fn row(cx: &PageContext, agent: &AgentView, name: Cell) -> Vec<Cell> {
     vec![
         name,
         Cell::state(agent.state),
-        Cell::optional(describe(agent)),
+        Cell::optional(agent.fork_origin()),
         Cell::ago(cx, agent.created),
     ]
-}
-
-/// The agent and turn that a fork started from.
-pub(super) fn describe(agent: &AgentView) -> Option<String> {
-    let source = agent.forked_from.as_ref()?;
-    // A sub-agent was forked by its parent's program, during the next turn.
-    Some(match agent.parent {
-        Some(_) => format!("{} in turn {}", source.agent, source.turn + 1),
-        None => format!("{} after turn {}", source.agent, source.turn),
-    })
 }

@@ -6,7 +6,7 @@ use prism_api::{Page, routes};
 
 use super::approvals::Approvals;
 use super::json::shorten;
-use super::{STYLE, agent_url, lineage};
+use super::{STYLE, agent_url};
 use crate::api::PageRequest;
 use crate::ui::{Cell, Column, Filters, Layout, Table};
 use crate::{PageContext, PageResult, format};
@@ -67,7 +67,7 @@ pub(super) fn table(cx: &PageContext, label: &str, agents: &[AgentView]) -> Tabl
     let mut table = Table::new(cx, label, columns);
     for agent in agents {
         let version = agent.version.map(|number| format!("version {number}"));
-        let origin = lineage::describe(agent).map(|it| format!("fork of {it}"));
+        let origin = agent.fork_origin().map(|it| format!("fork of {it}"));
         let row = vec![
             Cell::link(&agent.name, agent_url(cx, agent, "", &[]))
                 .note(format::join(version.iter().chain(&origin))),

@@ -181,7 +181,9 @@ fn summary(forked: &AgentForked) -> String {
     if !forked.created {
         return format!("fork {} already exists and is {}", fork.name, fork.state);
     }
-    let origin = show::origin(fork).map_or_else(String::new, |it| format!(" from {it}"));
+    let origin = fork
+        .fork_origin()
+        .map_or_else(String::new, |it| format!(" from {it}"));
     let mail = match u64::from(forked.resent) + u64::from(forked.message.is_some()) {
         0 => "it waits for a message".to_owned(),
         count => format!("it was given {}", human::plural(count, "message")),

@@ -74,7 +74,7 @@ async fn summary(name: &str, server: &Server, out: &CliOutput) -> Result<String,
         hidden => lines(format!("{hidden} more: {command}")),
     };
     let mut fields = show::fields(&agent, &answer);
-    if let Some(origin) = show::origin(&agent) {
+    if let Some(origin) = agent.fork_origin() {
         fields.row(["forked from", &origin]);
     }
     if let Some(holder) = &agent.budget_of {

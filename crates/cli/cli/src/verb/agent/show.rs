@@ -49,7 +49,7 @@ pub(super) fn agents(items: Vec<AgentView>) -> Table {
         ("message", Column::Cut),
     ]);
     for agent in items {
-        let origin = origin(&agent).unwrap_or_default();
+        let origin = agent.fork_origin().unwrap_or_default();
         table.row([
             agent.name,
             agent.namespace,
@@ -64,16 +64,6 @@ pub(super) fn agents(items: Vec<AgentView>) -> Table {
         ]);
     }
     table
-}
-
-/// The agent and turn that a fork started from.
-pub(super) fn origin(agent: &AgentView) -> Option<String> {
-    let source = agent.forked_from.as_ref()?;
-    // A sub-agent was forked by its parent's program, during the next turn.
-    Some(match agent.parent {
-        Some(_) => format!("{} in turn {}", source.agent, source.turn + 1),
-        None => format!("{} after turn {}", source.agent, source.turn),
-    })
 }
 
 pub(super) fn steps(items: &[Value]) -> Result<Table, Failure> {

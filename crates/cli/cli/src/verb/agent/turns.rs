@@ -7,7 +7,7 @@ use prism_types::Reason;
 use serde_json::Value;
 
 use super::get;
-use super::show::{self, PREVIEW_COLUMNS, preview};
+use super::show::{PREVIEW_COLUMNS, preview};
 use crate::exit::Failure;
 use crate::listing::{self, WatchArgs};
 use crate::output::{CliOutput, Column, Format, Table, doc, human, text};
@@ -39,7 +39,7 @@ pub(super) async fn run(args: &TurnsArgs, server: &Server, out: &CliOutput) -> R
     let Some(number) = args.number else {
         if out.format == Format::Table {
             let agent = get::if_allowed(get::view(&args.agent, server).await)?;
-            if let Some(origin) = agent.as_ref().and_then(show::origin) {
+            if let Some(origin) = agent.and_then(|it| it.fork_origin()) {
                 out.note(&format!(
                     "forked from {origin}; the earlier turns belong to that agent"
                 ));

@@ -17,7 +17,6 @@ use prism_api::{Op, Page, routes};
 use self::calls::TurnCalls;
 use self::card::TurnCard;
 use self::turn::Turn;
-use super::lineage;
 use crate::api::PageRequest;
 use crate::{PageContext, PageError, PageResult};
 
@@ -63,7 +62,7 @@ impl Conversation {
     fn new(cx: &PageContext, agent: &AgentView, page: Page<Turn>, calls: TurnCalls) -> Self {
         let turns = page.items.iter().rev();
         Self {
-            origin: lineage::describe(agent).filter(|_| page.next.is_none()),
+            origin: agent.fork_origin().filter(|_| page.next.is_none()),
             turns: turns
                 .map(|turn| TurnCard::new(cx, agent, turn, &calls))
                 .collect(),

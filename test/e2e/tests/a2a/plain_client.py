@@ -54,11 +54,13 @@ def check_callers_are_separate() -> None:
     first = send(ADA, "hello", contextId="shared")
     assert reply(first) == "hello #1"
     assert send(ADA, "hello", contextId="shared")["id"] == first["id"]
-    assert reply(send(ADA, "again", contextId="shared")) == "again #2"
+    # Task IDs are scoped to a caller, so only a message that Bob never sends has an ID that he lacks.
+    private = send(ADA, "again", contextId="shared")
+    assert reply(private) == "again #2"
     assert reply(send(BOB, "hello", contextId="shared")) == "hello #1"
     for method in ("GetTask", "CancelTask", "SubscribeToTask"):
-        assert error_code(BOB, method, id=first["id"]) == -32001, method
-    assert error_code(BOB, "SendMessage", message=message("approve", taskId=first["id"])) == -32001
+        assert error_code(BOB, method, id=private["id"]) == -32001, method
+    assert error_code(BOB, "SendMessage", message=message("approve", taskId=private["id"])) == -32001
     assert [result(token, "ListTasks")["totalSize"] for token in (ADA, BOB)] == [2, 1]
 
 

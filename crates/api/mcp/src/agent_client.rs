@@ -88,7 +88,7 @@ impl<'a> AgentClient<'a> {
                 random
             }
         };
-        Ok(Vec::from_iter(bytes.iter().map(|byte| format!("{byte:02x}"))).concat())
+        Ok(hex::encode(bytes))
     }
 
     /// Returns a call of the agent `TYPE/KEY`, once it has finished or `wait_seconds` has passed.

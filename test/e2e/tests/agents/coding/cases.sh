@@ -17,7 +17,8 @@ agent deploy coding.yaml
 
 # ask COMMAND [AGENT]: starts a turn, and waits for its approval.
 ask() { agent send "${2:-coding/ada}" "run: $1" --wait > reply 2>&1 & turn=$!; asks Allow; }
-asks() { soon says "$1" pending; }
+# On a busy machine, the first start of Codex can outlast one wait.
+asks() { soon says "$1" pending 2> /dev/null || soon says "$1" pending; }
 pending() { agent approvals -o json | field 'it.prompt for it in items'; }
 replies() { wait "$turn" || same "$(cat reply)" "$1"; says "$1" cat reply; }
 # edit WORD [AGENT]

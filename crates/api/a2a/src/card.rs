@@ -52,7 +52,7 @@ fn agent_card(of: &AgentTypeCard, url: String) -> RpcResult<AgentCard> {
         skills.push(skill(
             of,
             DEFAULT_SKILL,
-            &json!({"description": description}),
+            &json!({"input": {"description": description}}),
         ));
     }
     let scheme = SecurityScheme::HttpAuth(HttpAuthSecurityScheme {
@@ -86,7 +86,7 @@ fn agent_card(of: &AgentTypeCard, url: String) -> RpcResult<AgentCard> {
 fn skill(of: &AgentTypeCard, id: &str, method: &Value) -> AgentSkill {
     // A raw program's schemas describe A2A objects, and not the content of their parts.
     let typed = |schema: &Value| (!of.a2a.raw && is_typed(schema)).then(|| modes(schema));
-    let description = method["description"].as_str();
+    let description = method["input"]["description"].as_str();
     AgentSkill {
         id: id.to_owned(),
         name: id.to_owned(),

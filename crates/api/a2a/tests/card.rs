@@ -46,7 +46,7 @@ async fn the_public_url_overrides_the_request() {
 #[tokio::test]
 async fn the_card_advertises_only_what_works() {
     let methods = json!({
-        "add": {"input": {"type": "object"}, "description": "Add two numbers."},
+        "add": {"input": {"type": "object", "description": "Add two numbers."}},
         "chat": {"input": {"type": "string"}},
     });
     let card = with(

@@ -47,6 +47,8 @@ def check_card() -> None:
         card = json.load(response)
     assert card["supportedInterfaces"][0]["url"] == URL, card
     assert card["description"] == "Answers questions", card
+    assert [skill["id"] for skill in card["skills"]] == ["add", "chat"], card
+    assert card["skills"][0]["description"] == "Add two numbers.", card
     assert post("wrong", "ListTasks")[0] == 401
 
 
@@ -77,6 +79,6 @@ def check_approving_needs_the_right() -> None:
     assert error_code(ADA, "SendMessage", message=message("more", taskId=waiting["id"])) == -32004
 
 
-check_card()
 check_callers_are_separate()
+check_card()
 check_approving_needs_the_right()

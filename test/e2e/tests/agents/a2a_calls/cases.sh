@@ -27,7 +27,7 @@ start_cluster() { start "$1" --bootstrap --name="$1" --api="$2:8008" --serf="$2:
 new_cluster() { ip address add "$2/32" dev lo; start_cluster "$@"; on "$1" ca issue "$1" --role viewer; }
 whole_log() { agent logs "$1" 2>&1; }
 # hides AGENT TEXT
-hides() { lacks "$2" agent get "$1" -o json; lacks "$2" whole_log "$1"; }
+hides() { lacks "$2" agent get "$1" --steps -o json; lacks "$2" whole_log "$1"; }
 
 other_namespace() {
     start_server; touch peer-ca.pem; prismctl namespace create books

@@ -110,7 +110,7 @@ pub(crate) fn tick_command(state: &State, now: TimeMs) -> AgentCommand {
             name: record.name.clone(),
             due: timing.latest_until(now).unwrap_or(now),
             next: timing.next_after(now),
-            may_create: check_room(state, &record.namespace, *count).is_ok(),
+            may_create: check_room(state, &record.namespace, *count, || 0).is_ok(),
         });
     }
     match firings.is_empty() {
@@ -141,19 +141,24 @@ pub(crate) fn check_quota(state: &State, decision: &Decision) -> Result<(), Reje
             created.entry(&agent.namespace).or_default().push(agent);
         }
     }
-    created
-        .into_iter()
-        .try_for_each(|(namespace, new)| check_room(state, namespace, &new))
+    created.into_iter().try_for_each(|(namespace, new)| {
+        let replaced = (new.iter()).flat_map(|it| super::forks::replaced_by(state, it));
+        check_room(state, namespace, new.len(), || replaced.count())
+    })
 }
 
-fn check_room(state: &State, namespace: &Name, new: &[&AgentRecord]) -> Result<(), Rejection> {
+/// `replaced` counts the agents that the new ones replace, and runs only under a quota.
+fn check_room(
+    state: &State,
+    namespace: &Name,
+    more: usize,
+    replaced: impl FnOnce() -> usize,
+) -> Result<(), Rejection> {
     let Some(max) = state.namespace(namespace).and_then(|it| it.quota.agents) else {
         return Ok(());
     };
-    let replaced = (new.iter()).flat_map(|it| super::forks::replaced_by(state, it));
-    let used = state.agents.count_in(namespace);
-    let used = used.saturating_sub(replaced.count());
-    if used + new.len() <= max as usize {
+    let used = state.agents.count_in(namespace).saturating_sub(replaced());
+    if used + more <= max as usize {
         return Ok(());
     }
     let message = format!(

@@ -8,18 +8,17 @@ use std::time::{Duration, SystemTime};
 
 use prism_types::Millis;
 
-/// Paths below the root, each with the number of directory levels to visit.
-const INSTALL_PLACES: [(&str, u8); 12] = [
+/// Directories on the `PATH`. A removal leaves no trace but their own modification time.
+const PROGRAM_DIRS: [&str; 4] = ["usr/bin", "usr/sbin", "usr/local/bin", "usr/local/sbin"];
+
+/// Other paths below the root, each with the number of directory levels to visit.
+const INSTALL_PLACES: [(&str, u8); 8] = [
     ("var/lib/dpkg/status", 0),
     ("var/lib/rpm/rpmdb.sqlite", 0),
     ("var/lib/rpm/Packages", 0),
     ("usr/lib/sysimage/rpm/rpmdb.sqlite", 0),
     ("var/lib/pacman/local", 1),
     ("lib/apk/db/installed", 0),
-    ("usr/bin", 1),
-    ("usr/sbin", 1),
-    ("usr/local/bin", 1),
-    ("usr/local/sbin", 1),
     // Deep enough for packages such as `python3.13/site-packages/NAME` and `R/site-library/NAME`.
     ("usr/local/lib", 3),
     ("usr/local/lib64", 3),
@@ -34,9 +33,20 @@ pub fn age() -> Millis {
 
 /// When a program or library was last installed below `root`.
 pub fn last_install(root: &Path) -> SystemTime {
-    let places = INSTALL_PLACES.iter();
-    let newest = places.filter_map(|(path, levels)| newest_change(&root.join(path), *levels));
-    newest.max().unwrap_or(SystemTime::UNIX_EPOCH)
+    let places = INSTALL_PLACES
+        .into_iter()
+        .chain(PROGRAM_DIRS.map(|path| (path, 1)));
+    let installs = places.filter_map(|(path, levels)| newest_change(&root.join(path), levels));
+    let modified = |path: &&str| fs::metadata(root.join(path)).ok()?.modified().ok();
+    let now = SystemTime::now();
+    let removals = PROGRAM_DIRS
+        .iter()
+        .filter_map(modified)
+        .filter(|time| *time <= now);
+    installs
+        .chain(removals)
+        .max()
+        .unwrap_or(SystemTime::UNIX_EPOCH)
 }
 
 fn newest_change(path: &Path, levels: u8) -> Option<SystemTime> {
@@ -51,14 +61,15 @@ fn newest_change(path: &Path, levels: u8) -> Option<SystemTime> {
     entries.map(|it| installed_at(&it)).chain(below).max()
 }
 
-/// Installers keep a file's modification time, so its creation counts too. The change time alone
-/// would also rise with a new hard link, or with a cache in a directory.
+/// Installers, `mv` and `cp -p` keep a file's modification time, so its change time counts. That
+/// also rises with a new hard link, or with a cache in a directory, so those count by creation.
 fn installed_at(entry: &Metadata) -> SystemTime {
     let seconds = u64::try_from(entry.ctime()).unwrap_or(0);
     let nanos = u32::try_from(entry.ctime_nsec()).unwrap_or(0);
     let changed = SystemTime::UNIX_EPOCH + Duration::new(seconds, nanos);
     let created = entry.created().unwrap_or(changed);
     match entry.modified() {
+        _ if entry.is_file() && entry.nlink() == 1 => changed,
         Ok(modified) if !entry.is_dir() => created.max(modified.min(changed)),
         _ => created,
     }

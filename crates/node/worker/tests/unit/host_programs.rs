@@ -24,15 +24,19 @@ fn pass(root: &Path, time: SystemTime) {
 
 /// Whether writing a file counts as an installation on a host that already has some programs.
 fn counts(path: &str) -> bool {
+    is_noticed(|root| write(root, path))
+}
+
+fn is_noticed(change: impl Fn(&Path)) -> bool {
     let root = tempfile::tempdir().unwrap();
     let root = root.path();
-    for old in ["var/lib/dpkg/status", "usr/local/bin/tool"] {
+    for old in ["var/lib/dpkg/status", "usr/local/bin/tool", "backup"] {
         write(root, old);
     }
     write(root, &format!("{PACKAGES}/__pycache__/a.pyc"));
     let before = last_install(root);
     pass(root, before);
-    write(root, path);
+    change(root);
     last_install(root) > before
 }
 
@@ -46,4 +50,19 @@ fn packages_and_overwritten_programs_count_as_installations() {
 #[test]
 fn compiled_python_is_no_installation() {
     assert!(!counts(&format!("{PACKAGES}/__pycache__/b.pyc")));
+}
+
+#[test]
+fn a_restored_or_removed_program_counts_as_an_installation() {
+    let tool = |root: &Path| root.join("usr/local/bin/tool");
+    assert!(is_noticed(|root| fs::rename(
+        root.join("backup"),
+        tool(root)
+    )
+    .unwrap()));
+    assert!(is_noticed(|root| fs::remove_file(tool(root)).unwrap()));
+    assert!(is_noticed(|root| {
+        let file = fs::File::create(tool(root)).unwrap();
+        file.set_modified(SystemTime::UNIX_EPOCH).unwrap();
+    }));
 }

@@ -110,3 +110,41 @@ stages:
         assert!(env.work().join(kept).exists());
     }
 }
+
+#[test]
+fn an_input_that_would_hide_an_uploaded_file_is_refused() {
+    let env = TestEnv::new();
+    env.write("data/split/.gitkeep", "");
+    for upload in ["project: .", "files: [data]"] {
+        let text = format!(
+            "\
+pipeline: p
+stages:
+  - {{job: split, command: touch a, outputs: [a]}}
+  - {{job: fit, {upload}, inputs: [{{job: split, at: data/split}}], command: ls}}
+"
+        );
+        let file = env.write("pipeline.yaml", text);
+        env.ctl(&["run", &file, "--dry-run"]).expect(0);
+        let labels = env.write("data/split/labels", "");
+        let refused = env.ctl(&["run", &file]).expect(2);
+        assert_contains!(refused.stderr, "hide the uploaded file data/split/labels");
+        std::fs::remove_file(labels).expect("it was written");
+    }
+}
+
+#[test]
+#[prism_test_kit::long]
+fn a_stage_passes_on_linked_uploads_and_empty_directories_of_its_project() {
+    let env = TestEnv::new();
+    std::fs::create_dir(env.work().join("rejects")).expect("it is new");
+    env.write("config", "text");
+    let text = "\
+pipeline: p
+stages:
+  - {job: fit, project: ., command: ln -s config used, outputs: [used, rejects]}
+  - {job: read, inputs: [{job: fit}], command: grep text fit/used && ls fit/rejects}
+";
+    env.ctl(&["run", &env.write("pipeline.yaml", text)])
+        .expect(0);
+}

@@ -350,6 +350,8 @@ fn resolve(
         scans,
     )
     .map_err(ResolveError::File)?;
+    crate::project::hidden_uploads::check(&submission)
+        .map_err(|e| ResolveError::File(e.to_string()))?;
     let needs_mtimes = !dirs.is_empty() || submission.spec.files.len() > 1;
     for dir in dirs {
         dir.note_skipped(&submission.spec);

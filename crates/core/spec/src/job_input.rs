@@ -89,6 +89,11 @@ impl JobInput {
         Err(error(producer.name.clone()))
     }
 
+    /// Whether the mount would cover an upload, given by its path in the working directory.
+    pub fn hides(&self, upload: &str) -> bool {
+        crate::paths::is_within(&format!("{}/{upload}", crate::TASK_DIR), &self.at)
+    }
+
     /// Whether each task's outputs get a directory that is named by the task's index.
     pub fn has_task_directories(&self, producer: &JobSpec) -> bool {
         self.part != InputPart::Best && producer.task_count() > 1
@@ -128,14 +133,19 @@ impl JobSpec {
     }
 
     /// Whether a task fails unless it writes every entry of `outputs`. A stage's results are cached
-    /// and passed on unattended, so a note would go unread. Trials and listed tasks may differ.
+    /// and passed on unattended, so a note would go unread. Different programs may write different files.
     pub fn must_write_outputs(&self) -> bool {
         let is_uniform = match &self.work {
             Work::Array { .. } | Work::Map { .. } => true,
             Work::List { tasks } => tasks.len() == 1,
-            Work::Sweep(_) => false,
+            Work::Sweep(sweep) => sweep.aggregate.is_none() && sweep.runners.len() == 1,
         };
-        is_uniform && self.labels.contains_key(crate::PIPELINE_LABEL)
+        is_uniform && self.is_stage()
+    }
+
+    /// Whether the job is a stage of a pipeline.
+    pub fn is_stage(&self) -> bool {
+        self.labels.contains_key(crate::PIPELINE_LABEL)
     }
 
     /// Whether the job waits for other jobs through `after` or `inputs`.

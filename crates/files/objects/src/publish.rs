@@ -89,6 +89,15 @@ impl ObjectDir {
 
     /// Adds a file that no longer changes, pinned in the directory `holder`. Returns its digest and size.
     pub fn adopt(&self, path: &Path, holder: &Path) -> io::Result<(String, u64)> {
+        self.add_file(path, holder, true)
+    }
+
+    /// Like [`Self::adopt`], for a file that is still in use and must not be changed.
+    pub fn add_copy(&self, path: &Path, holder: &Path) -> io::Result<(String, u64)> {
+        self.add_file(path, holder, false)
+    }
+
+    fn add_file(&self, path: &Path, holder: &Path, may_link: bool) -> io::Result<(String, u64)> {
         let mut file = File::open(path)?;
         let ((sha256, size), meta) = (sha256_of(&file)?, file.metadata()?);
         let (object, held) = (self.path(&sha256), holder.join(&sha256));
@@ -98,7 +107,8 @@ impl ObjectDir {
         private_dir(&self.dir)?;
         // A file with another name or owner could still be changed.
         let (temporary, mut copy);
-        let source = if meta.nlink() == 1 && meta.uid() == rustix::process::geteuid().as_raw() {
+        let is_private = meta.nlink() == 1 && meta.uid() == rustix::process::geteuid().as_raw();
+        let source = if may_link && is_private {
             file.set_permissions(Permissions::from_mode(INITIAL_MODE))?;
             path
         } else {

@@ -29,7 +29,7 @@ pub use crate::outcome::digests::{files_digest, stdout_digest};
 pub use crate::outcome::{TAIL_MAX, add_model_usage, collect, output_tail};
 pub use crate::outputs::input_links::InputMount;
 pub use crate::outputs::reuse::{check_outputs, link_outputs};
-pub use crate::outputs::walk::collect as collect_outputs;
+pub use crate::outputs::walk::{TaskDirs, collect as collect_outputs};
 pub use crate::queue::{MayStart, Queue, TARGET_MIN};
 pub use crate::redact::Redactor;
 pub use crate::retention::keep_only;

@@ -5,6 +5,7 @@ mod base_packages;
 mod bytecode;
 pub mod environment;
 mod hashing;
+pub mod hidden_uploads;
 mod job_words;
 mod outputs;
 mod packages;

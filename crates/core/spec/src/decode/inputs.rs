@@ -75,8 +75,7 @@ pub(super) fn add_inputs(
 pub(super) fn check_uploads(job: &UnresolvedJob) -> Result<(), SpecError> {
     for input in &job.spec.attached.job_inputs {
         let mut files = job.files.iter().chain(&job.program.script);
-        let is_hidden = |path: &str| is_within(&format!("{TASK_DIR}/{path}"), &input.at);
-        if let Some(file) = files.find(|file| is_hidden(&file.path)) {
+        if let Some(file) = files.find(|file| input.hides(&file.path)) {
             return Err(file.at.error(format!(
                 "the outputs of {} are mounted at {}, which would hide {}: give that input a different `at`",
                 input.source,

@@ -4,6 +4,7 @@
 
 pub(crate) mod input_links;
 pub(crate) mod reuse;
+mod uploads;
 pub(crate) mod walk;
 
 use std::fs::{self, File};
@@ -41,6 +42,9 @@ struct OutputRule {
     is_required: bool,
     #[serde(default)]
     inputs: Vec<InputMount>,
+    /// The working directories of a stage's uploads, from the topmost down.
+    #[serde(default)]
+    layers: Vec<PathBuf>,
 }
 
 pub(crate) fn save_rule(
@@ -48,6 +52,7 @@ pub(crate) fn save_rule(
     job: JobId,
     spec: &JobSpec,
     inputs: Vec<InputMount>,
+    layers: &[PathBuf],
 ) -> io::Result<()> {
     if spec.project.outputs.paths.is_empty() {
         return Ok(());
@@ -55,6 +60,7 @@ pub(crate) fn save_rule(
     if config.offers.bucket.is_none() {
         replace(&pending_marker(config, job, ALL_MANIFESTS), b"")?;
     }
+    let layers = layers.iter().filter(|_| spec.is_stage());
     let rule = OutputRule {
         namespace: spec.namespace.clone(),
         outputs: spec.project.outputs.clone(),
@@ -66,6 +72,7 @@ pub(crate) fn save_rule(
             .0,
         is_required: spec.must_write_outputs(),
         inputs,
+        layers: layers.map(|layer| layer.join("work")).collect(),
     };
     replace(
         &owner_dir(config, job.0).join("rule.json"),
@@ -164,14 +171,17 @@ fn collect(
     let root = Some(scratch.join("upper"))
         .filter(|upper| upper.exists())
         .unwrap_or_else(|| scratch.to_owned());
-    let walk = || {
-        walk::collect(
-            (&root.join("work"), &rule.inputs),
-            &rule.outputs.paths,
-            rule.bytes_max,
-            &|file| scope.objects().adopt(file, &files),
-        )
+    let dirs = walk::TaskDirs {
+        root: &root.join("work"),
+        inputs: &rule.inputs,
+        layers: &rule.layers,
     };
+    // Other tasks use the files of inputs and uploads, whose modes must stay as they are.
+    let keep = |file: &Path| match file.starts_with(&root) {
+        true => scope.objects().adopt(file, &files),
+        false => scope.objects().add_copy(file, &files),
+    };
+    let walk = || walk::collect(dirs, &rule.outputs.paths, rule.bytes_max, &keep);
     let mut manifest = match walk() {
         Err(e) if e.kind() == io::ErrorKind::PermissionDenied => shared
             .files

@@ -12,6 +12,7 @@ use prism_spec::{Manifest, ManifestEntry, TASK_DIR, limits};
 use prism_types::TimeMs;
 
 use super::input_links::{self, InputMount};
+use super::uploads;
 
 /// Maximum size of the file list, in bytes. It is sent to a server in one message.
 const LIST_BYTES_MAX: usize = 8 << 20;
@@ -23,9 +24,20 @@ const TOO_LARGE: &str = "they exceed the task's `disk` or the limit of about 40,
 /// Stores a file and returns its digest and size.
 type StoreFileFn<'a> = &'a dyn Fn(&Path) -> io::Result<(String, u64)>;
 
-/// Resolves symlinks as the task would. Returns `None` if the path is missing or leaves the task's
-/// directory and inputs.
-fn resolve(root: &Path, inputs: &[InputMount], path: &Path, links: &mut u32) -> Option<PathBuf> {
+/// The node's directories that make up the files of a task.
+#[derive(Clone, Copy, Debug)]
+pub struct TaskDirs<'a> {
+    /// The files that the task wrote in its working directory.
+    pub root: &'a Path,
+    /// Its inputs from other jobs.
+    pub inputs: &'a [InputMount],
+    /// The uploads that its outputs may refer to, from the topmost down.
+    pub layers: &'a [PathBuf],
+}
+
+/// Resolves symlinks as the task would. Returns `None` if the path is missing or leaves `dirs`.
+fn resolve(dirs: TaskDirs<'_>, path: &Path, links: &mut u32) -> Option<PathBuf> {
+    let root = dirs.root;
     let mut resolved = root.to_owned();
     for part in path
         .strip_prefix(root)
@@ -43,16 +55,20 @@ fn resolve(root: &Path, inputs: &[InputMount], path: &Path, links: &mut u32) -> 
         if resolved.symlink_metadata().ok()?.is_symlink() {
             *links = links.checked_sub(1)?;
             let target = resolved.parent()?.join(fs::read_link(&resolved).ok()?);
-            resolved = input_links::find(root, inputs, &target)
-                .or_else(|| resolve(root, inputs, &target, links))?;
+            resolved = input_links::find(root, dirs.inputs, &target)
+                .or_else(|| resolve(dirs, &target, links))
+                .or_else(|| uploads::find_file(root, dirs.layers, &target))?;
         }
     }
     Some(resolved)
 }
 
-/// Records a symlink to a file that the task did not write. This is no failure: trackers link to
-/// project files and volumes, and checkpoints get pruned.
-fn record_dangling_link(manifest: &mut Manifest, path: &Path, target: &Path) {
+/// Records a symlink to a file that cannot be saved. This is no failure: trackers link to volumes,
+/// and checkpoints get pruned. An entry of `outputs` that is itself such a link stays missing.
+fn record_dangling_link(manifest: &mut Manifest, path: &Path, target: &Path, matched: &[&String]) {
+    manifest
+        .missing
+        .retain(|it| !matched.contains(&it) || Path::new(it) == path);
     let absolute = Path::new(TASK_DIR).join(path).with_file_name(target);
     let step = |depth: usize, part| match part {
         Component::ParentDir => depth.checked_sub(1),
@@ -91,6 +107,15 @@ fn record_dir(manifest: &mut Manifest, path: &Path, matched: &[&String]) {
     }
 }
 
+/// Lists the output directories that were uploaded empty, and to which the task wrote nothing.
+fn record_uploaded_dirs(manifest: &mut Manifest, task: TaskDirs<'_>, wanted: &[String]) {
+    for text in wanted {
+        if uploads::is_empty_dir(task.root, task.layers, Path::new(text)) {
+            record_dir(manifest, Path::new(text), &[text]);
+        }
+    }
+}
+
 /// Returns a note for a renamed project directory, for which overlayfs stores only a redirect.
 fn renamed_dir_note(dir: &Path, path: &Path) -> Option<String> {
     rustix::fs::lgetxattr(dir, "trusted.overlay.redirect", &mut [0_u8; 0][..]).ok()?;
@@ -114,12 +139,12 @@ fn matches_path(text: &str, pattern: Option<&Pattern>, path: &Path) -> bool {
         })
 }
 
-/// Stores the files below `root` that match `wanted`, and lists them with the empty directories.
+/// Stores the files of a task that match `wanted`, and lists them with the empty directories.
 ///
 /// # Errors
 /// Fails if a file cannot be read or stored, or the outputs exceed a limit.
 pub fn collect(
-    (root, inputs): (&Path, &[InputMount]),
+    task: TaskDirs<'_>,
     wanted: &[String],
     bytes_max: u64,
     store: StoreFileFn<'_>,
@@ -133,11 +158,8 @@ pub fn collect(
         ..Manifest::default()
     };
     let (mut found, mut bytes, mut listed) = (Vec::new(), 0_u64, 0);
-    let mut dirs = Vec::from_iter(
-        root.symlink_metadata()?
-            .is_dir()
-            .then(|| (root.to_owned(), PathBuf::new())),
-    );
+    let is_dir = task.root.symlink_metadata()?.is_dir();
+    let mut dirs = Vec::from_iter(is_dir.then(|| (task.root.to_owned(), PathBuf::new())));
     while let Some((dir, relative)) = dirs.pop() {
         for entry in fs::read_dir(&dir)? {
             let entry = entry?;
@@ -155,12 +177,16 @@ pub fn collect(
                 continue;
             }
             let Some(real) = (if is_link {
-                resolve(root, inputs, &entry.path(), &mut { LINKS_MAX })
+                resolve(task, &entry.path(), &mut { LINKS_MAX })
             } else {
                 Some(entry.path())
             }) else {
-                manifest.missing.retain(|text| !matched.contains(&text));
-                record_dangling_link(&mut manifest, &path, &fs::read_link(entry.path())?);
+                record_dangling_link(
+                    &mut manifest,
+                    &path,
+                    &fs::read_link(entry.path())?,
+                    &matched,
+                );
                 continue;
             };
             let meta = real.symlink_metadata()?;
@@ -171,7 +197,7 @@ pub fn collect(
                 dirs.push((real, path.clone()));
             } else if meta.is_file() && !matched.is_empty() {
                 manifest.missing.retain(|text| !matched.contains(&text));
-                let is_own = !is_link && real.starts_with(root);
+                let is_own = !is_link && real.starts_with(task.root);
                 bytes = bytes.saturating_add(if is_own { meta.len() } else { 0 });
                 match path.to_str().filter(|text| text.len() <= limits::PATH_MAX) {
                     Some(text) if meta.len() <= bytes_max => {
@@ -189,6 +215,7 @@ pub fn collect(
         }
     }
     manifest.refused.truncate(PROBLEMS_MAX);
+    record_uploaded_dirs(&mut manifest, task, wanted);
     store_entries(manifest, found, store)
 }
 
@@ -219,5 +246,6 @@ fn store_entries(
     let parents = BTreeSet::from_iter(manifest.entries.iter().filter_map(parent));
     manifest.entries.retain(|it| !parents.contains(&it.path));
     manifest.entries.sort_by(|a, b| a.path.cmp(&b.path));
+    manifest.entries.dedup_by(|a, b| a.path == b.path);
     Ok(manifest)
 }

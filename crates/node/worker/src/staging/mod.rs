@@ -205,7 +205,8 @@ pub(crate) fn stage_job(
         resolver::stage_gateway(&shared.config, job.0, &[], &mut staged)?;
     }
     staged.service = service;
-    crate::outputs::save_rule(&shared.config, job, spec, mounts).map_err(field_error("outputs"))?;
+    crate::outputs::save_rule(&shared.config, job, spec, mounts, &staged.layers)
+        .map_err(field_error("outputs"))?;
     Ok(staged)
 }
 

@@ -1,7 +1,7 @@
 //! Tests `prismctl run` with a pipeline file and no server.
 
 use prism_e2e::TestEnv;
-use prism_test_kit::assert_contains;
+use prism_test_kit::{assert_contains, long};
 use serde_json::Value;
 
 /// Writes a pipeline whose last stage runs `evaluate` on the sum of three numbers.
@@ -112,6 +112,7 @@ stages:
 }
 
 #[test]
+#[long]
 fn an_input_that_would_hide_an_uploaded_file_is_refused() {
     let env = TestEnv::new();
     env.write("data/split/.gitkeep", "");
@@ -134,7 +135,7 @@ stages:
 }
 
 #[test]
-#[prism_test_kit::long]
+#[long]
 fn a_stage_passes_on_linked_uploads_and_empty_directories_of_its_project() {
     let env = TestEnv::new();
     std::fs::create_dir(env.work().join("rejects")).expect("it is new");
@@ -144,6 +145,20 @@ pipeline: p
 stages:
   - {job: fit, project: ., command: ln -s config used, outputs: [used, rejects]}
   - {job: read, inputs: [{job: fit}], command: grep text fit/used && ls fit/rejects}
+";
+    env.ctl(&["run", &env.write("pipeline.yaml", text)])
+        .expect(0);
+}
+
+#[test]
+#[long]
+fn a_stage_may_write_only_an_empty_directory() {
+    let env = TestEnv::new();
+    let text = "\
+pipeline: p
+stages:
+  - {job: check, command: mkdir rejects, outputs: [rejects]}
+  - {job: sort, inputs: [{job: check}], command: cp -r check/rejects sorted, outputs: [sorted]}
 ";
     env.ctl(&["run", &env.write("pipeline.yaml", text)])
         .expect(0);

@@ -32,6 +32,15 @@ pub struct FilesArgs {
     best: bool,
 }
 
+/// The meaning of outputs that consist only of empty directories.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NoFiles {
+    /// The user expected a file.
+    Fails,
+    /// A stage lists a directory for its optional files.
+    IsAllowed,
+}
+
 /// Lists the output files of one task, or of all finished tasks.
 pub async fn list(server: &Server, id: &str, task: Option<u32>) -> Result<Vec<TaskFiles>, Failure> {
     let (mut all, mut cursor) = (Vec::new(), None);
@@ -65,6 +74,15 @@ pub fn file_request(id: &str, task: u32, file: &OutputFile) -> ApiRequest<()> {
 /// # Errors
 /// Fails on a server or disk error, or if no files match.
 pub async fn run(args: &FilesArgs, server: &Server, out: &CliOutput) -> CliResult {
+    deliver(args, NoFiles::Fails, server, out).await
+}
+
+async fn deliver(
+    args: &FilesArgs,
+    no_files: NoFiles,
+    server: &Server,
+    out: &CliOutput,
+) -> CliResult {
     let job = server.call(routes::JobGet.at(&args.job)).await?;
     let (id, mut task, mut exit) = (job.id.to_string(), None, Exit::Ok);
     if let Some(text) = &args.task {
@@ -117,6 +135,10 @@ pub async fn run(args: &FilesArgs, server: &Server, out: &CliOutput) -> CliResul
         .next("prismctl node ls"));
     }
     if files.is_empty() && job.counts.failed == 0 {
+        if no_files == NoFiles::IsAllowed && all.iter().all(|it| it.missing.is_empty()) {
+            out.note(&format!("the output directories of {} are empty", job.name));
+            return Ok(exit);
+        }
         return Err(not_found("no matching output files"));
     }
     if files.is_empty() {
@@ -272,6 +294,7 @@ pub async fn download_run_outputs(
     spec: &prism_spec::JobSpec,
     id: &str,
     exit: Exit,
+    no_files: NoFiles,
     out: &CliOutput,
 ) -> CliResult {
     let incomplete = if exit == Exit::Ok {
@@ -311,18 +334,13 @@ pub async fn download_run_outputs(
             out.note(e.message());
         }
     }
-    match run(
-        &FilesArgs {
-            job: id.to_owned(),
-            dir: Some(dir.into()),
-            task: None,
-            best,
-        },
-        server,
-        out,
-    )
-    .await
-    {
+    let args = FilesArgs {
+        job: id.to_owned(),
+        dir: Some(dir.into()),
+        task: None,
+        best,
+    };
+    match deliver(&args, no_files, server, out).await {
         Ok(Exit::Ok) => return Ok(exit),
         Ok(_) => {}
         // The server did not refuse, so repeating the run can still fetch the files.

@@ -15,6 +15,7 @@ use crate::exit::{CliResult, Exit, Failure};
 use crate::output::{CliOutput, Format, human};
 use crate::server::{Server, typed};
 use crate::settings::Globals;
+use crate::verb::job::files::{NoFiles, download_run_outputs};
 use crate::verb::job::{self, interruptible};
 use crate::verb::pipeline::{self, PreparedPipeline, SubmitOptions, outcome, progress, show};
 
@@ -261,7 +262,8 @@ impl<'a> PipelineDriver<'a> {
             let has_report =
                 stage.status == StageState::Failed && file.spec.project.outputs.on_failure;
             if (is_result || has_report) && file.spec.has_outputs() {
-                exit = job::files::download_run_outputs(server, &file.spec, &id, exit, out).await?;
+                exit = download_run_outputs(server, &file.spec, &id, exit, NoFiles::IsAllowed, out)
+                    .await?;
             }
         }
         outcome::note_failures(&run, &self.args.what.origin(), server, out).await;

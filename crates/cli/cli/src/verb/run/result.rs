@@ -30,7 +30,17 @@ pub async fn show(
 ) -> CliResult {
     let exit = print(server, sent, id, out).await?;
     match sent.0.spec.has_outputs() {
-        true => job::files::download_run_outputs(server, &sent.0.spec, id, exit, out).await,
+        true => {
+            job::files::download_run_outputs(
+                server,
+                &sent.0.spec,
+                id,
+                exit,
+                job::files::NoFiles::Fails,
+                out,
+            )
+            .await
+        }
         false => Ok(exit),
     }
 }

@@ -99,7 +99,9 @@ impl InputDownload<'_> {
                 )));
             }
         }
-        if manifest.files().next().is_none() {
+        // `entries_of` adds a numbered directory for each task without outputs.
+        let is_added = |it: &ManifestEntry| it.sha256.is_none() && it.path.parse::<u32>().is_ok();
+        if manifest.entries.iter().all(is_added) {
             return Err(invalid("it wrote none of the files in its `outputs`"));
         }
         manifest

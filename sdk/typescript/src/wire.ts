@@ -38,6 +38,7 @@ export interface StartReply {
   features?: string[];
   history?: { name: string; sequence: number; cancelled: boolean; skippable: boolean }[];
   queries?: string[];
+  cancelled_steps?: StepView[];
 }
 
 /** How an actor's turn ended. */

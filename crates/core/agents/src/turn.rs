@@ -30,6 +30,9 @@ pub struct AgentTurns {
     /// When that turn finished.
     #[serde(rename = "t", default, skip_serializing_if = "is_default")]
     pub last_finished: TimeMs,
+    /// Whether that turn was cancelled.
+    #[serde(rename = "c", default, skip_serializing_if = "is_default")]
+    pub last_cancelled: bool,
     /// The most bytes that the state of that turn can have.
     #[serde(rename = "b", default, skip_serializing_if = "is_default")]
     pub state_bytes: u64,

@@ -15,6 +15,7 @@ from ..agents.policy import Duration, seconds, span
 from ..agents.scope import current, labelled
 from ..agents.session import Json
 from ..errors import UsageError
+from .abandoned import cancel_abandoned, note_peer
 from .attempts import CallAttempts
 from .calls import DurableCall
 from .network import BODY_BYTES_MAX, PeerNetwork
@@ -46,6 +47,7 @@ class A2AAgent:
     ) -> None:
         self._peer = PeerAddress(url, endpoint, token, headers or {}, None if ca is None else os.fspath(ca))
         self._poll = min(_seconds("poll", poll), 86400)
+        note_peer(self._peer)
 
     def __repr__(self) -> str:
         return f"A2AAgent({self._peer.url!r})"
@@ -106,7 +108,8 @@ class A2AAgent:
         network = parent.session.adapter_state.get(PeerNetwork) or PeerNetwork()
         hashed = parent.identify("a2a", {**inputs, "url": peer.url, "endpoint": peer.endpoint})
         scope = parent.child(parent.claim(labelled("a2a", hashed)))
-        return DurableCall(scope, CallAttempts(network, peer, limit, self._poll), peer.url, task)
+        attempts = CallAttempts(network, peer, limit, self._poll)
+        return DurableCall(scope, attempts, peer.url, task, lambda: cancel_abandoned(parent.session, [peer]))
 
 
 def _check_id(name: str, value: object) -> str:

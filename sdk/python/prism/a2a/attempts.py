@@ -2,6 +2,7 @@
 
 Waiting is a retry of the same step, so a wait of any length needs one journal entry and no process.
 A *route* is the result of `connect`. It has the card's facts, the message's ID and the deadline.
+It also names the `peer` and the `task`, so that another process can cancel the call.
 """
 
 from __future__ import annotations
@@ -52,6 +53,7 @@ class CallAttempts:
         now, key = self._network.now(), earlier["id"] if earlier else attempt.effect_key
         # Nothing was sent yet, so an agent that was stopped for longer than the timeout gets it again.
         deadline = deadline if now < deadline else now + self._timeout
+        route.update(peer=[self._peer.url, self._peer.endpoint], task=task)
         caller = self._peer.fingerprint(key)
         return {"mark": None, **route, "id": key, "caller": caller, "time": now, "deadline": deadline}
 

@@ -31,10 +31,12 @@ _REFUSALS_MAX = 30
 
 
 class DurableCall:
-    """One call, in its own scope."""
+    """One call, in its own scope. `prepare` blocks, and runs before each attempt to connect."""
 
-    def __init__(self, scope: Scope, attempts: CallAttempts, url: str, task: str | None) -> None:
-        self._scope, self._attempts, self._url = scope, attempts, url
+    def __init__(
+        self, scope: Scope, attempts: CallAttempts, url: str, task: str | None, prepare: Callable[[], None]
+    ) -> None:
+        self._scope, self._attempts, self._url, self._prepare = scope, attempts, url, prepare
         # The remote task, once it is known.
         self._task = task
         # The route and the message, from the moment at which a cancellation must reach the peer.
@@ -106,9 +108,11 @@ class DurableCall:
                 return {}
 
     async def _connect(self, earlier: Json | None = None, refusal: Json | None = None) -> Json:
-        return dict(
-            await self._step("connect", lambda it: self._attempts.connect(it, self._task, earlier, refusal))
-        )
+        def connect(attempt: Attempt) -> Json:
+            self._prepare()
+            return self._attempts.connect(attempt, self._task, earlier, refusal)
+
+        return dict(await self._step("connect", connect))
 
     async def _cancel(self, route: Json) -> bool:
         state = await self._step(

@@ -6,6 +6,7 @@ import { fiber } from "../fibers.ts";
 import type { Pending } from "../pending.ts";
 import { currentScope } from "../scope.ts";
 import { digest, jsonBytes, plain } from "../values.ts";
+import { cancelAbandoned, notePeer } from "./abandoned.ts";
 import { CANCEL_MS, CallAttempts } from "./attempts.ts";
 import { DurableCall } from "./calls.ts";
 import { BODY_BYTES_MAX, realNetwork } from "./network.ts";
@@ -41,6 +42,7 @@ export class A2AAgent {
   constructor(url: string, options: A2AOptions = {}) {
     this.#peer = new PeerAddress(url, options);
     this.#pollMs = Math.min(positive("poll", options.poll ?? "30s"), POLL_MS_MAX);
+    notePeer(this.#peer);
   }
 
   /** Sends text, or any other JSON value as data, once. Returns the agent's result or question, or rejects with `A2AError`. */
@@ -69,7 +71,8 @@ export class A2AAgent {
     const [{ session }, peer, timeoutMs] = [currentScope(), this.#peer, positive("timeout", timeout)];
     if (!session.hasTurns) throw new UsageError("calling an A2A agent needs a newer Prism; upgrade all servers and nodes");
     const { peers: network = realNetwork, log } = session.environment;
-    const call = new DurableCall(new CallAttempts({ network, peer, timeoutMs, pollMs: this.#pollMs, log }), peer.url, task);
+    const attempts = new CallAttempts({ network, peer, timeoutMs, pollMs: this.#pollMs, log });
+    const call = new DurableCall(attempts, peer.url, task, () => cancelAbandoned(session, [peer]));
     const hashed = digest({ ...inputs, url: peer.url, endpoint: peer.endpoint ?? null });
     return fiber(`a2a:${hashed.slice(0, 12)}`, () => run(call));
   }

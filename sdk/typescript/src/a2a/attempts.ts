@@ -36,6 +36,9 @@ export interface CallRoute extends CardRoute {
   deadline: number;
   /** The status that the message answers. */
   mark: StatusMark | undefined;
+  /** The peer and the task that the program named, so that another process can cancel the call. */
+  peer: Pick<PeerAddress, "url" | "endpoint">;
+  task: string | undefined;
 }
 
 /** A `reply`, the `task` to wait for, a `refusal` without effect, or nothing if the message is in doubt. */
@@ -81,8 +84,9 @@ export class CallAttempts {
       const card = await readCard(link);
       const mark = earlier || !task ? earlier?.mark : (await new PeerClient(link, card).get(task)).mark;
       const [time, id] = [this.#now(), earlier?.id ?? attempt.effectKey];
+      const named = { peer: { url: peer.url, endpoint: peer.endpoint }, task };
       // Nothing was sent yet, so an agent that was stopped for longer than the timeout gets it again.
-      return { ...card, mark, id, caller: peer.fingerprint(id), time, deadline: time < deadline ? deadline : time + timeoutMs };
+      return { ...card, ...named, mark, id, caller: peer.fingerprint(id), time, deadline: time < deadline ? deadline : time + timeoutMs };
     } catch (error) {
       const failure = failureOf(error);
       if (!failure.isTransient || this.#now() + this.#delay(attempt, failure) >= deadline) fail(failure.code, failure.message);

@@ -36,14 +36,17 @@ const STEPS = {
 export class DurableCall {
   readonly #attempts: CallAttempts;
   readonly #url: string;
+  /** Runs before each attempt to connect. */
+  readonly #prepare: () => Promise<void>;
   /** The remote task, once it is known. */
   #task: string | undefined;
   /** The route and the message, from the moment at which a cancellation must reach the peer. */
   #route: CallRoute | undefined;
   #message: WireMessage | undefined;
 
-  constructor(attempts: CallAttempts, url: string, task: string | undefined) {
+  constructor(attempts: CallAttempts, url: string, task: string | undefined, prepare: () => Promise<void>) {
     this.#attempts = attempts;
+    this.#prepare = prepare;
     this.#url = url;
     this.#task = task;
   }
@@ -116,7 +119,10 @@ export class DurableCall {
   }
 
   #connect(earlier?: CallRoute, refusal?: FailureFields): Promise<CallRoute> {
-    return this.#step("connect", (attempt) => this.#attempts.connect(attempt, this.#task, earlier, refusal));
+    return this.#step("connect", async (attempt) => {
+      await this.#prepare();
+      return this.#attempts.connect(attempt, this.#task, earlier, refusal);
+    });
   }
 
   async #cancel(route: CallRoute): Promise<boolean> {

@@ -25,6 +25,20 @@ fn an_agent_calls_another_namespace_only_within_its_network_rules() {
 
 #[test]
 #[long]
+#[needs(tun)]
+fn cancelling_a_python_turn_cancels_its_remote_task() {
+    run("cancelled_turn python");
+}
+
+#[test]
+#[long]
+#[needs(root, tun, typescript)]
+fn cancelling_a_typescript_turn_cancels_its_remote_task() {
+    run("cancelled_turn typescript");
+}
+
+#[test]
+#[long]
 #[needs(root, tun, iproute2)]
 fn agents_on_two_clusters_complete_an_exchange_while_one_restarts() {
     run("two_clusters");

@@ -45,7 +45,7 @@ impl Client<'_> {
     }
 
     /// Makes a call for the run with this fence, once it exists.
-    async fn as_program(&self, task: &Value, fence: u64, call: &str, body: Value) {
+    async fn as_program(&self, task: &Value, fence: u64, call: &str, body: Value) -> Value {
         let name = task["agent"].as_str().unwrap();
         let has_run = |s: &State| {
             let mut agents = s.agents().resident();
@@ -54,7 +54,8 @@ impl Client<'_> {
         let has_started = |control: Control| async move { control.read(has_run).await };
         self.server.wait_until(has_started).await;
         let path = format!("{}/{call}?fence={fence}", agent_path(task));
-        self.post(&path, body).await.ok();
+        let response = self.post(&path, body).await.ok();
+        serde_json::from_slice(&response.body).unwrap_or_default()
     }
 
     pub(super) async fn take_task(&self, task: &Value, fence: u64) {
@@ -142,6 +143,23 @@ async fn a_cancelled_task_stops_its_run_and_the_next_task_is_served() {
         .post(&format!("{}/cancel", task_path(&second)), "")
         .await;
     assert_eq!(late.error(409)["reason"], "wrong_state");
+}
+
+#[tokio::test]
+async fn a_run_gets_the_steps_of_a_cancelled_turn_until_another_turn_ends() {
+    let server = server().await;
+    let owner = served(&server).await;
+    let (first, second) = (owner.start_task("1").await, owner.start_task("2").await);
+    owner.take_task(&first, 1).await;
+    owner.ask_in_task(&first, "pay").await;
+    let cancel = format!("{}/cancel", task_path(&first));
+    owner.post(&cancel, "").await.ok();
+    let started = owner.as_program(&second, 2, "start", json!({})).await;
+    assert_eq!(started["cancelled_steps"][0]["name"], "calls/pay");
+    owner.take_task(&second, 2).await;
+    owner.end_task(&second, (2, 2), &json!(2)).await;
+    let started = owner.as_program(&second, 2, "start", json!({})).await;
+    assert_eq!(started["cancelled_steps"], Value::Null);
 }
 
 #[tokio::test]

@@ -136,6 +136,7 @@ impl Draft<'_> {
         self.update_turns(id, |turns| {
             (turns.receive, turns.open) = (None, None);
             (turns.last, turns.last_finished) = (record.number, record.finished);
+            turns.last_cancelled = open.cancelled.is_some();
             turns.state_bytes =
                 stash.changes.iter().map(Payload::size).sum::<u64>() + stash.state.size();
         });

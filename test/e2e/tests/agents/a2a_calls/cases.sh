@@ -42,6 +42,27 @@ other_namespace() {
     same "$(effects)" book
 }
 
+# cancelled_turn LANGUAGE
+cancelled_turn() {
+    local program='command: [python3, relay.py], files: [relay.py]' port handle
+    if [ "$1" = python ]; then start_server; else
+        "$repo/sdk/typescript/tools/install" .
+        start_server --volume="shared=$PWD/outside" --volume="node=/opt/prism-test/node:ro"
+        program='command: [/node/bin/node, relay.ts], volumes: [{name: node, at: /node}], files: [relay.ts, package.json, node_modules/prism-runtime]'
+    fi
+    touch peer-ca.pem; serve_type ledger; port=$(context api); port=${port##*:}
+    agent token ledger --for caller --as shop | prismctl secret set peer-token
+    for handle in early late; do
+        echo "{agent: $handle, python: none, $program, rights: {}, network: ['host.prism.internal:$port'], secrets: [peer-token],
+            env: {HANDLE: $handle, PEER: 'http://host.prism.internal:$port/a2a/default/ledger'}}" > relay.yaml
+        : > outside/effects; agent deploy relay.yaml; agent send "$handle/a" slow
+        soon says wait effects; agent cancel "$handle/a" --turn
+        # A handle from the program's start needs no further call.
+        [ "$handle" = late ] || soon says FAILED agent turns ledger/a2a:shop:c
+        same "$(agent send "$handle/a" next --wait)" '"booked next"'; same "$(effects)" 'wait book'
+    done
+}
+
 two_clusters() {
     new_cluster east 10.77.0.1; new_cluster west 10.77.0.2
     calling() { echo "env: {PEER: 'https://$1:8008/a2a/default/$2'}, network: ['$1:8008'], secrets: [peer-token]"; }

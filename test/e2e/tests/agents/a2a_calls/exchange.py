@@ -68,6 +68,9 @@ class Billing(prism.Actor):
 class Ledger(prism.Actor):
     @prism.on_message
     def book(self, order: str) -> str:
+        if order == "slow":
+            effect("wait")
+            prism.sleep("1h")
         effect("book")
         return f"booked {order}"
 

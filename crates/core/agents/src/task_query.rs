@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use prism_types::{AgentId, Id, Name, Reason};
+use prism_types::{AgentId, Id, Name, Reason, TimeMs};
 
 use crate::query::of_agent;
 use crate::{
@@ -83,18 +83,41 @@ impl AgentTable {
         self.named_after(namespace, after.max(prefix), prefix.into())
     }
 
-    /// The approvals that the open turn waits for, oldest first.
+    /// The approvals that the open turn waits for, directly or through sub-agents, oldest first.
     pub fn turn_approvals(&self, agent: &AgentRecord) -> Vec<Arc<StepRecord>> {
-        let Some(open) = agent.open_turn() else {
-            return Vec::new();
-        };
-        let pending = self.open_steps(agent.id).filter(|step| {
-            step.started >= open.started
-                && matches!(step.wait.as_deref(), Some(StepWait::Approval { .. }))
-        });
-        let mut pending = Vec::from_iter(pending.cloned());
+        let mut pending = Vec::new();
+        // Each agent, with the time from which its steps work for the turn.
+        let mut workers = BTreeMap::from_iter(agent.open_turn().map(|it| (agent.id, it.started)));
+        while let Some((id, since)) = workers.pop_first() {
+            for step in self.open_steps(id).filter(|step| step.started >= since) {
+                match step.wait.as_deref() {
+                    Some(StepWait::Approval { .. }) => pending.push(step.clone()),
+                    Some(wait) => workers.extend(self.awaited_child(id, wait)),
+                    None => {}
+                }
+            }
+        }
         pending.sort_by_key(|step| step.started);
         pending
+    }
+
+    /// The sub-agent that works for a wait of `parent`, and since when. An agent that waits for an
+    /// approval or another agent is never cold.
+    fn awaited_child(&self, parent: AgentId, wait: &StepWait) -> Option<(AgentId, TimeMs)> {
+        let child = |id| {
+            self.resident_agent(id)
+                .filter(|it| it.parent == Some(parent))
+        };
+        match *wait {
+            StepWait::Join(id) => child(id).map(|_| (id, TimeMs(0))),
+            StepWait::Call { to, message, .. } => {
+                let callee = child(to)?;
+                let mut held = self.held_messages(callee);
+                let is_serving = held.any(|(it, _)| it.starts_turn && it.id == message);
+                Some((to, callee.open_turn().filter(|_| is_serving)?.started))
+            }
+            _ => None,
+        }
     }
 
     /// The messages that `receive` steps hold, each with its record unless the step is archived.

@@ -134,6 +134,46 @@ fn a_repeated_answer_does_not_approve_the_next_question() {
 }
 
 #[test]
+fn a_task_shows_and_answers_the_approvals_of_a_sub_agent_that_it_waits_for() {
+    let (mut w, a) = working();
+    let helper = w.child(a, "helper");
+    w.act(helper, "first", approval());
+    assert_eq!(w.task_stage(a, 1), Some(TaskStage::Working));
+    w.act(a, "calls/join", A::Join(name("a/helper")));
+    assert_eq!(w.task_stage(a, 1), Some(TaskStage::InputRequired));
+    w.run(approve(a, 1, 100));
+    assert_eq!(w.task_stage(a, 1), Some(TaskStage::Working));
+    w.act(helper, "second", approval());
+    w.run(approve(a, 1, 100));
+    assert_eq!(w.task_stage(a, 1), Some(TaskStage::InputRequired));
+}
+
+#[test]
+fn a_task_does_not_show_the_approval_of_a_sub_agents_other_turn() {
+    let (mut w, a) = working();
+    let helper = w.child(a, "helper");
+    w.act(a, "background", call("a/helper"));
+    w.begin_turn(helper);
+    w.act(helper, "calls/ask", approval());
+    w.end_turn(a, done());
+    w.advance(prism_types::Millis(1));
+    w.run(send_task(2));
+    w.begin_turn(a);
+    w.act(a, "calls/ask", call("a/helper"));
+    assert_eq!(w.task_stage(a, 2), Some(TaskStage::Working));
+}
+
+#[test]
+fn a_task_shows_the_approval_of_a_sub_agent_that_serves_its_call() {
+    let (mut w, a) = working();
+    let helper = w.child(a, "helper");
+    w.act(a, "calls/ask", call("a/helper"));
+    w.begin_turn(helper);
+    w.act(helper, "calls/ask", approval());
+    assert_eq!(w.task_stage(a, 1), Some(TaskStage::InputRequired));
+}
+
+#[test]
 fn a_queued_task_cannot_answer_the_approval_of_the_current_one() {
     let (mut w, a) = working();
     w.act(a, "calls/ask", approval());

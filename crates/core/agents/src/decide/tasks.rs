@@ -96,9 +96,10 @@ impl Draft<'_> {
             return Ok(());
         }
         let pending = self.table.turn_approvals(self.agent(id));
-        let mut pending = pending.iter().map(|step| step.effect_key);
-        let found = pending.find(|it| approval.is_none_or(|wanted| wanted == *it));
-        let Some(approval) = found.filter(|_| task.stage == TaskStage::InputRequired) else {
+        let mut pending = pending.iter().map(|step| (step.agent, step.effect_key));
+        let found = pending.find(|it| approval.is_none_or(|wanted| wanted == it.1));
+        let Some((asker, approval)) = found.filter(|_| task.stage == TaskStage::InputRequired)
+        else {
             let message = format!(
                 "the task is {} and has no such pending approval",
                 task.stage
@@ -109,14 +110,16 @@ impl Draft<'_> {
             id: approval,
             ..answer.clone()
         };
-        self.answer(id, &answer)?;
-        if let Some(Record::Request(record)) = self.get(&RecordKey::Request(id, approval)) {
+        self.answer(asker, &answer)?;
+        if let Some(Record::Request(record)) = self.get(&RecordKey::Request(asker, approval)) {
             let tag = TaskTag {
                 key: request,
                 note: None,
                 at: self.now,
             };
             self.put(Record::Request(Arc::new(RequestRecord {
+                // The task's agent keeps the tag, because a sub-agent may be removed before it.
+                agent: id,
                 task: Some(Box::new(tag)),
                 due: self.now.after(TURN_RETENTION),
                 ..Arc::unwrap_or_clone(record)

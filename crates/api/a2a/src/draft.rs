@@ -1,12 +1,11 @@
 //! Streams the text of a turn's steps as a draft of its result.
 //!
 //! The draft is the text of the step that last began to write. In a chat, the last model response
-//! is also the result, so the caller gets that text once, and ends with the task's real artifact.
+//! is also the result.
 
 use std::collections::HashSet;
 
 use prism_api::agent::FeedEvent;
-use sha2::{Digest, Sha256};
 
 /// A change to the text that the caller has.
 pub(crate) struct TextChange {
@@ -20,9 +19,8 @@ pub(crate) struct DraftText {
     /// The ID and attempt of the step whose text is the draft.
     writer: Option<(String, Option<u32>)>,
     earlier_writers: HashSet<String>,
-    /// The draft is kept as a length and a digest, because it can have many megabytes.
+    /// Only the length is kept, because the draft can have many megabytes.
     length: usize,
-    digest: Sha256,
     /// Whether the caller has an artifact, even if it is now empty.
     pub was_sent: bool,
 }
@@ -38,7 +36,7 @@ impl DraftText {
         if self.writer.as_ref() != Some(&writer) {
             let earlier = self.writer.replace(writer).map(|(earlier, _)| earlier);
             self.earlier_writers.extend(earlier.filter(|it| it != id));
-            self.clear();
+            self.length = 0;
         }
         let offset = usize::try_from(event.offset.unwrap_or_default()).ok()?;
         let new = text.get(self.length.checked_sub(offset)?..)?;
@@ -50,7 +48,6 @@ impl DraftText {
             appends: self.length > 0,
         };
         self.length += new.len();
-        self.digest.update(new);
         self.was_sent = true;
         Some(change)
     }
@@ -61,25 +58,10 @@ impl DraftText {
         if self.length == 0 || event.id.as_ref().is_some_and(|id| id != writer) {
             return None;
         }
-        self.clear();
+        self.length = 0;
         Some(TextChange {
             text: String::new(),
             appends: false,
         })
-    }
-
-    /// Returns the change that turns the draft into the result.
-    pub fn finish(&self, result: &str) -> TextChange {
-        let rest = result.split_at_checked(self.length).filter(|(start, _)| {
-            self.length > 0 && Sha256::digest(start) == self.digest.clone().finalize()
-        });
-        TextChange {
-            text: rest.map_or(result, |(_, rest)| rest).to_owned(),
-            appends: rest.is_some(),
-        }
-    }
-
-    fn clear(&mut self) {
-        (self.length, self.digest) = (0, Sha256::new());
     }
 }

@@ -124,7 +124,12 @@ impl TaskUpdates {
         for artifact in artifacts {
             let text = artifact.parts.first().and_then(Part::as_text);
             let plain = text.filter(|text| artifact == result_artifact(Part::text(*text)));
-            match plain.map(|text| self.draft.finish(text)) {
+            // The result replaces even an equal draft, because some clients keep only the last chunk.
+            let whole = plain.map(|text| TextChange {
+                text: text.to_owned(),
+                appends: false,
+            });
+            match whole {
                 Some(change) => self.queue_text(&change, true),
                 None => self.queue_artifact(artifact, false, true),
             }

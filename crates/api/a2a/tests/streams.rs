@@ -69,7 +69,7 @@ async fn subscribed<const N: usize>(feeds: [Response<Body>; N]) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn text_that_is_also_the_result_arrives_once() {
+async fn the_last_chunk_has_the_whole_result() {
     let events = [
         working(),
         text("a", 0, "né,"),
@@ -78,7 +78,13 @@ async fn text_that_is_also_the_result_arrives_once() {
     ];
     assert_eq!(
         subscribed([feed(&events)]).await,
-        ["task WORKING", "=né,", "+ the", "+ end$", "COMPLETED"]
+        [
+            "task WORKING",
+            "=né,",
+            "+ the",
+            "=né, the end$",
+            "COMPLETED"
+        ]
     );
 }
 
@@ -125,7 +131,14 @@ async fn a_change_of_leader_repeats_nothing() {
     let events = subscribed([before, refusal(Reason::NotLeader), ok(working().1), after]).await;
     assert_eq!(
         events,
-        ["task WORKING", "=first", "=one", "+ two", "+$", "COMPLETED"]
+        [
+            "task WORKING",
+            "=first",
+            "=one",
+            "+ two",
+            "=one two$",
+            "COMPLETED"
+        ]
     );
 }
 

@@ -15,7 +15,7 @@ pub(crate) struct AgentClient<'a> {
     /// The token's namespace, unless the call selects one. Without it, lists would span several.
     namespace: Option<String>,
     /// A caller token reaches only its own agents, and only through tasks.
-    uses_tasks: bool,
+    pub uses_tasks: bool,
 }
 
 impl<'a> AgentClient<'a> {
@@ -33,9 +33,9 @@ impl<'a> AgentClient<'a> {
         request.maybe("namespace", self.namespace.as_deref())
     }
 
-    fn waiting<B, R>(&self, request: ApiRequest<B, R>) -> ApiRequest<B, R> {
+    fn waiting<B, R>(&self, request: ApiRequest<B, R>, wait: Option<String>) -> ApiRequest<B, R> {
         self.scoped(request)
-            .maybe("wait", self.call.remaining_wait())
+            .maybe("wait", wait)
             .flag("until_blocked", true)
     }
 
@@ -91,14 +91,19 @@ impl<'a> AgentClient<'a> {
         Ok(hex::encode(bytes))
     }
 
-    /// Returns a call of the agent `TYPE/KEY`, once it has finished or `wait_seconds` has passed.
-    pub(crate) async fn wait(&self, agent: &str, id: &str) -> ToolResult<CallView> {
+    /// Returns a call of the agent `TYPE/KEY`, once it has finished or `wait` has passed.
+    pub(crate) async fn wait(
+        &self,
+        agent: &str,
+        id: &str,
+        wait: Option<String>,
+    ) -> ToolResult<CallView> {
         if !self.uses_tasks {
-            let request = self.waiting(routes::AgentCallGet.at(agent).at(id));
+            let request = self.waiting(routes::AgentCallGet.at(agent).at(id), wait);
             return request.call(self.call).await;
         }
         let of = agent.split_once('/').map_or(agent, |(of, _)| of);
-        let request = self.waiting(routes::AgentTaskGet.at(of).at(id));
+        let request = self.waiting(routes::AgentTaskGet.at(of).at(id), wait);
         let task = request.call(self.call).await?;
         Ok(CallView {
             id: task.id,

@@ -83,7 +83,12 @@ impl ToolCall {
 
     /// Returns the unused part of `wait_seconds`, as a `wait` query parameter.
     pub(crate) fn remaining_wait(&self) -> Option<String> {
-        let seconds = self.count("wait_seconds").unwrap_or(WAIT_SECONDS_DEFAULT);
+        self.remaining_wait_or(WAIT_SECONDS_DEFAULT)
+    }
+
+    /// Like [`Self::remaining_wait`], for a tool with another default.
+    pub(crate) fn remaining_wait_or(&self, default_seconds: u64) -> Option<String> {
+        let seconds = self.count("wait_seconds").unwrap_or(default_seconds);
         let total = Duration::from_secs(seconds.min(WAIT_SECONDS_MAX));
         let left = total.saturating_sub(self.started.elapsed()).as_millis();
         (left > 0).then(|| format!("{left}ms"))

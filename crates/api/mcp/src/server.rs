@@ -51,8 +51,12 @@ impl ServerHandler for ToolServer {
                 None,
             ));
         }
-        let mut all = Vec::from_iter(tools::all().map(ToolSpec::describe));
-        all.extend(methods::list(&ToolCall::new(self.0.clone(), Value::Null)).await);
+        let found = methods::list(&ToolCall::new(self.0.clone(), Value::Null)).await;
+        let mut all = match found.is_caller_token {
+            true => Vec::from_iter(tools::agents::TOOLS.iter().map(ToolSpec::describe)),
+            false => Vec::from_iter(tools::all().map(ToolSpec::describe)),
+        };
+        all.extend(found.tools);
         Ok(ListToolsResult::with_all_items(all))
     }
 

@@ -9,11 +9,11 @@ use prism_api::agent::{AgentTypeView, Json, MethodSchemas};
 use rmcp::model::{Tool, ToolAnnotations};
 
 use crate::agent_client::AgentClient;
-use crate::call::{KEY, ToolCall, WAIT};
+use crate::call::{KEY, ToolCall};
 use crate::error::{ToolError, ToolResult};
 use crate::parameter::{self, Parameter};
 use crate::tools::Reply;
-use crate::tools::agents::{self, AGENT_KEY, INPUT};
+use crate::tools::agents::{self, AGENT_KEY, FIRST_WAIT, INPUT};
 
 /// Models choose badly among many tools, and some APIs refuse more than 128 from all servers.
 const METHOD_TOOLS_MAX: usize = 40;
@@ -21,23 +21,33 @@ const DESCRIPTION_MAX: usize = 500;
 /// Clients list the tools when they start, and drop a server that is slow to answer.
 const LIST_TIMEOUT: Duration = Duration::from_secs(5);
 
-const PARAMETERS: &[Parameter] = &[AGENT_KEY, INPUT, WAIT, KEY];
+const PARAMETERS: &[Parameter] = &[AGENT_KEY, INPUT, FIRST_WAIT, KEY];
 
 pub(crate) fn is_tool_name(name: &str) -> bool {
     name.starts_with(name::PREFIX)
 }
 
-/// Returns the tools for the methods that the token may call in its namespace.
-pub(crate) async fn list(call: &ToolCall) -> Vec<Tool> {
-    let mut tools = Vec::new();
-    // The fixed tools must stay available to a token that cannot read agents, and during an
-    // outage. `list_agent_types` reports the error.
-    _ = tokio::time::timeout(LIST_TIMEOUT, add_tools(call, &mut tools)).await;
-    tools
+/// The tools that depend on the token.
+#[derive(Default)]
+pub(crate) struct MethodTools {
+    pub tools: Vec<Tool>,
+    /// Whether the token can use nothing but agents.
+    pub is_caller_token: bool,
 }
 
-async fn add_tools(call: &ToolCall, tools: &mut Vec<Tool>) -> ToolResult<()> {
+/// Returns the tools for the methods that the token may call in its namespace.
+pub(crate) async fn list(call: &ToolCall) -> MethodTools {
+    let mut found = MethodTools::default();
+    // The fixed tools must stay available to a token that cannot read agents, and during an
+    // outage. `list_agent_types` reports the error.
+    _ = tokio::time::timeout(LIST_TIMEOUT, add_tools(call, &mut found)).await;
+    found
+}
+
+async fn add_tools(call: &ToolCall, found: &mut MethodTools) -> ToolResult<()> {
     let client = AgentClient::new(call).await?;
+    found.is_caller_token = client.uses_tasks;
+    let tools = &mut found.tools;
     for listed in client.callable_types().await? {
         let free = METHOD_TOOLS_MAX - tools.len();
         // A model would take a part of a type's methods for all of them.

@@ -18,6 +18,7 @@ struct FixedApi {
     /// The result of every call. Without one, the wait for it fails.
     result: Option<Value>,
     changes: Mutex<Vec<ApiRequest>>,
+    reads: Mutex<Vec<ApiRequest>>,
 }
 
 impl FixedApi {
@@ -51,6 +52,8 @@ impl NativeApi for FixedApi {
         let response = self.respond(&request);
         if request.route().is_mutating() {
             self.changes.lock().unwrap().push(request);
+        } else {
+            self.reads.lock().unwrap().push(request);
         }
         Box::pin(async move {
             let body = response.ok_or_else(|| ToolError::new("no leader"))?;
@@ -96,7 +99,7 @@ async fn only_callable_types_that_fit_whole_get_tools() {
         ],
         ..FixedApi::default()
     };
-    let tools = list(&ToolCall::new(Arc::new(api), Value::Null)).await;
+    let tools = list(&ToolCall::new(Arc::new(api), Value::Null)).await.tools;
     let mut types = Vec::from_iter(tools.iter().map(|tool| &tool.name[..8]));
     assert_eq!(types.len(), METHOD_TOOLS_MAX);
     types.dedup();
@@ -171,4 +174,19 @@ async fn a_caller_token_repeats_a_task_key_only_for_the_same_call() {
     assert_eq!(keys[0], keys[1]);
     keys.dedup();
     assert_eq!(keys.len(), 4);
+}
+
+#[tokio::test]
+async fn only_the_wait_that_starts_a_call_is_short() {
+    let api = Arc::new(FixedApi::default());
+    let is_short = || {
+        let query = api.reads.lock().unwrap().pop().unwrap().query;
+        let wait = query.into_iter().find(|(name, _)| *name == "wait");
+        wait.is_none_or(|(_, it)| it.trim_end_matches("ms").parse::<u64>().unwrap() < 5000)
+    };
+    use_tool(&api, "agent_chat_ask", json!({"key": "ada"})).await;
+    assert!(is_short());
+    let same_call = json!({"agent": "chat/ada", "call_id": "c1"});
+    use_tool(&api, "get_agent_call", same_call).await;
+    assert!(!is_short());
 }

@@ -21,10 +21,18 @@ pub(crate) const AGENT_KEY: Parameter = required(
 );
 pub(crate) const INPUT: Parameter = optional("input", Any, "The method's input");
 
+/// Some clients abandon a tool call after 5 s. A model that gets no `call_id` repeats the method.
+const FIRST_WAIT_SECONDS: u64 = 3;
+pub(crate) const FIRST_WAIT: Parameter = optional(
+    "wait_seconds",
+    Count,
+    "Longest wait before the current state is returned; the call continues. Default 3, at most 45",
+);
+
 const STILL_OPEN: &str = "The call continues. Do not repeat it: pass `agent` and `call_id` to get_agent_call. \
 It may be waiting for a person's approval.";
 
-pub(super) const TOOLS: &[ToolSpec] = &[
+pub(crate) const TOOLS: &[ToolSpec] = &[
     ToolSpec {
         name: "list_agent_types",
         description: "List the deployed agent types with their methods. `may_call` shows whether you may call them.",
@@ -53,7 +61,7 @@ pub(super) const TOOLS: &[ToolSpec] = &[
             required("method", Name, "Method name"),
             INPUT,
             NAMESPACE,
-            WAIT,
+            FIRST_WAIT,
             KEY,
         ],
         run: |call| Box::pin(call_any(call)),
@@ -108,7 +116,8 @@ pub(crate) async fn start(client: &AgentClient<'_>, of: &str, method: &str) -> R
     }
     let id = client.queue(of, key, method).await?;
     let agent = format!("{of}/{key}");
-    follow(client, &agent, &id).await.map_err(|error| {
+    let wait = client.call.remaining_wait_or(FIRST_WAIT_SECONDS);
+    follow(client, &agent, &id, wait).await.map_err(|error| {
         let error = error.with("agent", &agent).with("call_id", &id);
         error.with("outcome", "applied")
     })
@@ -116,11 +125,17 @@ pub(crate) async fn start(client: &AgentClient<'_>, of: &str, method: &str) -> R
 
 async fn resume(call: &ToolCall) -> Reply {
     let client = AgentClient::new(call).await?;
-    follow(&client, call.text("agent"), call.text("call_id")).await
+    follow(
+        &client,
+        call.text("agent"),
+        call.text("call_id"),
+        call.remaining_wait(),
+    )
+    .await
 }
 
-async fn follow(client: &AgentClient<'_>, agent: &str, id: &str) -> Reply {
-    let view: CallView = client.wait(agent, id).await?;
+async fn follow(client: &AgentClient<'_>, agent: &str, id: &str, wait: Option<String>) -> Reply {
+    let view: CallView = client.wait(agent, id, wait).await?;
     let mut fields = json!({"agent": agent, "call_id": id, "state": view.state});
     if let Some(result) = &view.result {
         let (name, value) = result_field(result, client.call.count("offset"))?;

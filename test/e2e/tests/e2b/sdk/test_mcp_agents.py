@@ -5,7 +5,8 @@ import subprocess
 
 import jsonschema
 import pytest
-from test_mcp import call, connect, prismctl
+from test_mcp import call as call_once
+from test_mcp import connect, prismctl
 
 pytestmark = pytest.mark.anyio
 PROGRAM = '''
@@ -51,6 +52,11 @@ def counter(tmp_path_factory):
     prismctl('agent call counter/first add {"amount":0}')
 
 
+async def call(client, name, **arguments):
+    """Waits longer than the default, which a new agent may need to start."""
+    return await call_once(client, name, **{"wait_seconds": 45, **arguments})
+
+
 async def method_tools(client):
     return {tool.name: tool for tool in (await client.list_tools()).tools if tool.name.startswith("agent_")}
 
@@ -76,7 +82,7 @@ async def test_a_method_is_a_tool_with_its_schema():
 @pytest.mark.parametrize(("answer", "state", "total"), [("approve", "COMPLETED", 1), ("deny", "FAILED", 0)])
 async def test_another_connection_picks_up_a_long_call(answer, state, total):
     async with connect("http") as client:
-        started = await call(client, "agent_counter_add_if_approved", key=answer, wait_seconds=0)
+        started = await call_once(client, "agent_counter_add_if_approved", key=answer)
         assert started["state"] == "WAITING"
         same_call = {"agent": started["agent"], "call_id": started["call_id"]}
         for _ in range(120):
@@ -101,7 +107,8 @@ async def test_a_token_gets_only_the_tools_that_it_may_call():
 async def test_caller_tokens_have_separate_agents_under_one_key():
     for transport in ("http", "stdio"):
         async with connect(transport, prismctl(f"agent token counter --for caller --as {transport}")) as client:
-            assert "agent_counter_add" in await method_tools(client)
+            names = {tool.name for tool in (await client.list_tools()).tools}
+            assert {"agent_counter_add", "get_agent_call"} <= names and "create_sandbox" not in names
             assert (await call(client, "agent_counter_add", key="ada", input={"amount": 5}))["result"] == 5
 
 

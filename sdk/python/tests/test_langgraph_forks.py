@@ -1,4 +1,4 @@
-"""Tests a LangGraph thread in the forks of an actor."""
+"""Tests a LangGraph thread and store in the forks of an actor."""
 
 # needs: frameworks
 
@@ -6,6 +6,7 @@ from graphs import Model, actor, assistant, say, texts
 from test_runner import Case
 
 import prism
+from prism.langgraph import PrismStore
 
 GRAPH = assistant(Model(answer=lambda messages: f"re {messages[-1].content}"))
 
@@ -32,7 +33,29 @@ class Chooser(prism.Actor):
         prism.adopt(fork)
 
 
+STORE = PrismStore()
+
+
+@prism.step
+def remember(text: str) -> list[object]:
+    user = prism.info().key
+    STORE.put(("memories", user), text, {})
+    visits = STORE.get(("users",), user)
+    STORE.put(("users",), user, {"count": visits.value["count"] + 1 if visits else 1})
+    memories = sorted("/".join((*item.namespace, item.key)) for item in STORE.search(("memories", user)))
+    namespaces = ["/".join(labels) for labels in STORE.list_namespaces(suffix=(user,))]
+    return [memories, namespaces, STORE.get(("users",), user).value["count"]]
+
+
 class Forks(Case):
+    def test_memories_under_the_key_continue_in_forks_of_forks(self):
+        agent = self.runner.start(actor(remember), type="chat", key="ada")
+        agent.call("chat", "a")
+        fork = agent.fork("chat/ada-2")
+        fork.call("chat", "b")
+        memories = ["memories/bob/a", "memories/bob/b", "memories/bob/c"]
+        self.assertEqual(fork.fork("chat/bob").call("chat", "c"), [memories, ["memories/bob"], 3])
+
     def test_a_fork_continues_the_thread_from_its_turn(self):
         agent = self.runner.start(actor(chat))
         for text in ("one", "two"):

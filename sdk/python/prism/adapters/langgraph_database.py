@@ -49,8 +49,7 @@ class Database:
             self._convert()
         # The tasks of checkpoints up to this one may have recorded steps under an older SDK.
         self.converted_until: str = connection.execute("SELECT * FROM converted").fetchone()[0]
-        key = session.environ.get("PRISM_AGENT_KEY")
-        self._owners = FileOwners(connection, self.tables, session.started["name"], key)
+        self._owners = FileOwners(connection, session, lambda thread: bool(self.tables.latest(thread, "").id))
         if self._owners.is_new:
             self._take_over()
         self._session, self._lock, self._turn = session, threading.RLock(), 0
@@ -84,7 +83,7 @@ class Database:
     def stored_thread(self, thread: object) -> str:
         """Return the thread that has the checkpoints for an ID. In a fork, it can be the original's."""
         with self.transaction():
-            return self._owners.stored_thread(str(thread))
+            return self._owners.stored_id(str(thread))
 
     def enter_turn(self, turn: int, scope: Scope) -> None:
         """Note the turn that the calling code runs in."""

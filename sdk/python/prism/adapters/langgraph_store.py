@@ -11,10 +11,11 @@ from typing import Any
 from langgraph.store.base import BaseStore, Op, PutOp, Result
 from langgraph.store.memory import InMemoryStore
 
-from ..agents.directory import connect, directory
+from ..agents.directory import directory
 from ..agents.scope import current, in_agent, reading_scope
 from ..errors import UsageError
 from .langgraph_saver import save
+from .langgraph_store_file import StoreFile
 from .langgraph_tasks import RUN
 
 _opening = threading.Lock()
@@ -42,23 +43,13 @@ class PrismStore(BaseStore):
     async def abatch(self, ops: Iterable[Op]) -> list[Result]:
         return await asyncio.to_thread(self.batch, ops)
 
-    def _open(self) -> BaseStore:
+    def _open(self) -> StoreFile:
         """Return the calling agent's store. A test runs several agents in one process."""
-        # This loads a native extension, which a program without a store does not need.
-        from langgraph.store.sqlite import SqliteStore
-
-        opened = reading_scope().session.adapter_state
+        session = reading_scope().session
         with _opening:
-            if (key := (PrismStore, directory() / self._file)) not in opened:
-                connection = connect(self._file)
-                # The store begins its own transactions.
-                connection.isolation_level = None
-                # A read-only method may be the first to need the file.
-                connection.execute("PRAGMA query_only = OFF")
-                created = SqliteStore(connection, index=self._index)
-                created.setup()
-                opened[key] = created
-        store: BaseStore = opened[key]
+            if (key := (PrismStore, directory() / self._file)) not in session.adapter_state:
+                session.adapter_state[key] = StoreFile(session, self._file, self._index)
+        store: StoreFile = session.adapter_state[key]
         return store
 
 

@@ -43,6 +43,19 @@ class LoudNotes(Notes):
         return self.notes
 
 
+@prism.step(writes=False)
+def announce() -> None:
+    """Use no files."""
+
+
+LAST_ACTS = {
+    "read": read,
+    "checkpoint": prism.checkpoint,
+    "fork": lambda: prism.fork("next"),
+    "announce": announce,
+}
+
+
 class Writer(prism.Actor):
     def __init__(self) -> None:
         self.drafts: list[str] = []
@@ -66,8 +79,25 @@ class Writer(prism.Actor):
         prism.adopt(best, state=mode != "files")
         if mode in ("files", "both"):
             self.drafts.append("own")
+        if mode in LAST_ACTS:
+            LAST_ACTS[mode]()
         assert mode != "fail"
         return str(best)
+
+    @prism.method
+    def race(self) -> None:
+        fast, slow = (self.at(prism.fork(name)) for name in ("fast", "slow"))
+        slow.wait.start()
+        fast.attempt("fast")
+        prism.adopt(fast)
+
+    @prism.method
+    def wait(self) -> None:
+        try:
+            prism.sleep("1h")
+        finally:
+            with prism.cleanup():
+                prism.sleep("10s")
 
     @prism.method
     def describe(self) -> list[object]:
@@ -162,6 +192,19 @@ class OwnForks(Case):
             with self.assertRaisesRegex(prism.StepFailed, error):
                 self.agent.call("choose", mode)
             self.assertEqual(self.agent.call("describe"), [["first"], "first"])
+
+    def test_work_that_needs_the_files_cannot_follow_an_adoption(self):
+        for mode in ("read", "checkpoint", "fork"):
+            with self.assertRaisesRegex(prism.StepFailed, "cannot follow prism.adopt"):
+                self.agent.call("choose", mode)
+
+    def test_a_step_without_files_can_follow_an_adoption(self):
+        self.agent.call("choose", "announce")
+        self.assertEqual(self.agent.call("describe"), [["longest"], "longest"])
+
+    def test_an_unanswered_call_to_a_fork_does_not_prevent_later_forks(self):
+        self.agent.call("race")
+        self.assertEqual(self.agent.fork("other").call("describe"), [["fast"], "fast"])
 
     def test_an_agent_without_turns_cannot_fork(self):
         @prism.agent

@@ -50,5 +50,6 @@ export async function checkpoint(): Promise<void> {
   const scope = currentScope();
   directory();
   scope.checkCanSave("a checkpoint");
+  scope.checkHasFiles("a checkpoint");
   await barrier(scope, () => scope.session.connection.send("checkpoint", {}));
 }

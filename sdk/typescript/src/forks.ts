@@ -23,6 +23,7 @@ function openTurn(what: string) {
  */
 export function fork(name: string, options: SpawnOptions = {}): Pending<string> {
   openTurn("fork");
+  currentScope().checkHasFiles(`fork ${name}`);
   return action("fork", { name, budget: budgetFields(options.budget) }, options, (result: { name: string }) => result.name);
 }
 
@@ -31,8 +32,11 @@ export interface AdoptOptions extends ActionOptions {
   state?: boolean;
 }
 
-/** Continues with a fork's files and state, once this turn has ended without an error. */
+/**
+ * Continues with a fork's files and state, once this turn has ended without an error.
+ * The rest of the turn cannot use the files, because they are still the old ones.
+ */
 export function adopt(chosen: Recipient, { state = true, ...options }: AdoptOptions = {}): Pending<void> {
   const turn = openTurn("adopt");
-  return action("adopt", { fork: nameOf(chosen), state }, options, () => void (turn.adoptsState = state));
+  return action("adopt", { fork: nameOf(chosen), state }, options, () => void (turn.adoption = { state }));
 }

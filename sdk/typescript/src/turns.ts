@@ -1,5 +1,6 @@
 // Serves an actor's messages and calls. Each is a turn, whose end commits the reply and the state.
 
+import { cancelAtStart } from "./a2a/abandoned.ts";
 import { CarriedCalls } from "./carried.ts";
 import { ApiError, Cancelled, UsageError, ValueError, causes, describe, kindOf } from "./errors.ts";
 import { type Message, receiveWith, reply, replyError } from "./messages.ts";
@@ -72,6 +73,7 @@ export class TurnLoop {
     const scope = this.#scope;
     trackTurns();
     return scope.enter(async () => {
+      if (scope.session.started.cancelled_steps) await cancelAtStart(scope.session);
       for (;;) await this.#serve(await receiveWith({}, { turn: scope.session.hasTurns || undefined }));
     });
   }
@@ -107,7 +109,7 @@ export class TurnLoop {
       if (!method) throw new UsageError(`no method ${JSON.stringify(message.subject)}; use one of ${[...this.#methods.keys()].join(", ")}`);
       const result = await method(this.#state.value as never, (message.body ?? undefined) as never);
       edits.check();
-      if (this.#scope.turn?.adoptsState && this.#state.hasChanged()) {
+      if (this.#scope.turn?.adoption?.state && this.#state.hasChanged()) {
         throw new UsageError("this turn changed the state, which adopt would overwrite; change it in the fork, or pass { state: false }");
       }
       return { result: resultFor(message, result) };

@@ -102,6 +102,8 @@ const writer = actor("writer", {
     const best = forks[scores.indexOf(Math.max(...scores))] ?? { name: "" };
     await adopt(best, { state: mode !== "files" });
     if (mode === "files" || mode === "both") drafts.push("own");
+    if (mode === "write") await write("summary");
+    if (mode === "again") await fork("next");
     if (mode === "fail") throw new Error("no luck");
     return best.name;
   },
@@ -147,6 +149,12 @@ test("a failed turn adopts nothing", async (context) => {
     await assert.rejects(agent.call("onMessage", mode), error);
     assert.deepEqual(await agent.call("describe"), [["first"], "first"]);
   }
+});
+
+test("work that needs the files cannot follow an adoption", async (context) => {
+  const agent = newRunner(context).start(writer);
+  for (const mode of ["write", "again"]) await assert.rejects(agent.call("onMessage", mode), /cannot follow adopt/);
+  assert.ok(!effects.includes("summary"));
 });
 
 test("an agent without turns cannot fork", async (context) => {

@@ -139,6 +139,8 @@ async def run_step(
     """
     if request.get("writes"):
         scope.check_can_save(f"step {request['name']}")
+    if request.get("writes") is not False and request["name"] not in scope.session.history:
+        scope.check_has_files(f"step {request['name']}")
     prepare(scope.session, request)
     name = request["name"]
     if shared and arguments:

@@ -28,6 +28,7 @@ def fork(name: str, *, budget: Budget | None = None) -> Plan[str]:
     shares this agent's budget, and it is cancelled when the turn ends.
     """
     _session_in_turn("fork")
+    current().check_has_files(f"fork {name}")
     return Plan("fork", {"name": name, **({"budget": budget} if budget else {})}, itemgetter("name"))
 
 
@@ -36,10 +37,11 @@ def adopt(fork: object, *, state: bool = True) -> Plan[None]:
     """Continue with a fork's files and attributes, once this turn has ended without an error.
 
     With `state=False`, the actor takes only the files. Otherwise this turn must not change attributes.
+    The rest of the turn cannot use the files, because they are still the old ones.
     """
     session = _session_in_turn("adopt")
 
     def note(_: object) -> None:
-        session.adopts_state = state
+        session.adopts_files, session.adopts_state = True, state
 
     return Plan("adopt", {"fork": str(fork), "state": state}, note)

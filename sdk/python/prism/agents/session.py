@@ -103,8 +103,8 @@ class Session:
         self.turn_listeners: list[Callable[[bool], None]] | None = None
         self.attribute_edits: AttributeEdits | None = None
         self.carried_calls: CarriedCalls | None = None
-        # Whether a fork's state replaces the actor's when the open turn completes.
-        self.adopts_state = False
+        # Whether a fork's files, and its state, replace the actor's when the open turn completes.
+        self.adopts_files = self.adopts_state = False
         # The objects that adapters keep for the life of this run.
         self.adapter_state: dict[object, Any] = {}
         self._halted: str | None = None

@@ -84,6 +84,10 @@ class TurnLoop:
                 if exposed.read_only:
                     handler = functools.partial(call_on_copy, self._actor, exposed.function)
                     queries_of(scope.session).register(name, exposed.signature, handler)
+            if any("/a2a." in step["name"] for step in scope.session.started.get("cancelled_steps", ())):
+                from ..a2a.abandoned import cancel_at_start
+
+                cancel_at_start(scope.session)
             while True:
                 await self._turn(*await _begin_turn.aio())
 
@@ -139,7 +143,8 @@ class TurnLoop:
         finally:
             if self._edits and self._edits.refusal:
                 self._edits.refusal.end_turn()
-            scope.session.attribute_edits, scope.session.adopts_state = None, False
+            scope.session.attribute_edits = None
+            scope.session.adopts_files = scope.session.adopts_state = False
             scope.turn, scope.step_defaults, scope.enters_pools = None, defaults, False
         if message.call and message.sender:
             return exposed.signature.encode("return", result)

@@ -105,6 +105,12 @@ class Forks:
         if adoption := self._ledgers[agent].adoption:
             _check_settled(adoption[0])
 
+    def open_calls(self, agent: AgentRecord) -> list[Step]:
+        """Return the calls that the forks of the open turn have not answered."""
+        forks = {fork.name for fork in self._ledgers[agent].forks}
+        calls = [step for step in agent.steps.values() if (step.kind, step.state) == ("call", "WAITING")]
+        return [call for call in calls if call.action["to"] in forks]
+
     def end_turn(self, agent: AgentRecord, fiber: str, *, succeeded: bool) -> None:
         """Apply the adoption of the turn that has just stashed, cancel its forks and keep a point."""
         ledger, programs = self._ledgers[agent], self._simulation.programs

@@ -245,6 +245,8 @@ def stash(agent: AgentRecord, body: Json) -> None:
         if "error" not in body["turn"]:
             agent.cluster.forks.check_adoption(agent)
         turns.end(agent, body["turn"])
+        for step in agent.cluster.forks.open_calls(agent):
+            withdraw(agent, step)
     for step in [step for step in agent.steps.values() if step.name.startswith(prefix)]:
         if step.is_final and not (step.undelivered or step.name in (prefix, *body.get("keep", ()))):
             del agent.steps[step.name]

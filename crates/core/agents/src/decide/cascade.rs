@@ -95,10 +95,15 @@ impl Draft<'_> {
     /// batch filled up first.
     fn release_waiters(&mut self, id: AgentId) -> bool {
         let (table, agent) = (self.table, self.agent(id));
+        // Other agents have callers who may not read their status.
+        let is_turn_fork = agent.fork.is_some() && agent.parent.is_some();
+        let cause = agent.cause().filter(|_| is_turn_fork);
+        let cause = cause.map(|it| format!(": {}", it.message));
         let message = format!(
-            "agent {} is {} and did not reply",
+            "agent {} is {} and did not reply{}",
             agent.name,
-            agent.state()
+            agent.state(),
+            cause.unwrap_or_default()
         );
         let no_reply_error = Err(StepError::new(Reason::WrongState, &message));
         for step in table.waiting_for(WaitKey::Join(id)) {

@@ -79,6 +79,7 @@ impl Draft<'_> {
         let hides_steps = new.turn.is_some() && self.turn_hides_steps(id);
         if let Some(outcome) = &new.turn {
             self.end_turn(id, new, outcome)?;
+            self.withdraw_fork_calls(id);
         }
         self.drop_replaced(id, new);
         self.put(record);

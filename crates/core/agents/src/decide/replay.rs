@@ -21,7 +21,25 @@ impl Draft<'_> {
             }
             ReplayUpdate::Restart if self.agent(id).external => self.end_run(id, &RunEnd::Lost),
             ReplayUpdate::Restart => self.update_run(id, |run| run.replace = true),
-            ReplayUpdate::Diverged(divergence) => self.park(id, diverged_cause(divergence)),
+            ReplayUpdate::Diverged(divergence) => self.stop_diverged(id, divergence),
+        }
+    }
+
+    fn stop_diverged(&mut self, id: AgentId, divergence: &Divergence) {
+        let (agent, mut cause) = (self.agent(id), diverged_cause(divergence));
+        if !agent.is_fork_before_turns() || divergence.upgraded {
+            return self.park(id, cause);
+        }
+        let is_turn_fork = agent.parent.is_some();
+        let message = format!(
+            "{}; a fork has its own name and key, so a constructor's steps must not depend on them",
+            cause.message
+        );
+        cause.message = message.as_str().into();
+        self.park(id, cause);
+        // Every fork of the program would park in the same way, while its turn waits for them.
+        if is_turn_fork {
+            self.cancel_because(id, AgentReason::Diverged, &message);
         }
     }
 

@@ -81,6 +81,12 @@ impl AgentRecord {
         self.fork.is_some() && self.fence == 0 && self.phase == AgentPhase::Waiting
     }
 
+    /// Whether this is a fork that has not begun a turn of its own.
+    pub(crate) fn is_fork_before_turns(&self) -> bool {
+        let last = self.turns.as_ref().map_or(0, |turns| turns.last);
+        self.open_turn().is_none() && self.fork.as_ref().is_some_and(|it| it.turn == last)
+    }
+
     /// Whether this is a fork that a program created, and whose state its parent may still adopt.
     pub(crate) fn is_adoptable(&self) -> bool {
         self.fork.is_some() && self.parent.is_some() && !self.is_finished()

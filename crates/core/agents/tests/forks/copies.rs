@@ -132,3 +132,23 @@ fn a_fork_needs_a_free_top_level_name() {
     });
     assert_eq!(reasons, [Reason::Conflict, Reason::Invalid]);
 }
+
+#[test]
+fn a_diverging_constructor_parks_a_fork_and_names_the_likely_cause() {
+    let (mut w, a) = after_two_turns();
+    let b = w.fork(a, 1, "b");
+    w.run(send("b", "0"));
+    w.start_diverging(b);
+    assert_eq!(w.state(b), AgentState::Parked);
+    let cause = w.agent(b).cause().unwrap();
+    assert!(cause.message.contains("own name and key"));
+}
+
+#[test]
+fn a_fork_that_is_newer_than_a_restore_needs_no_release() {
+    let (mut w, a) = after_two_turns();
+    w.run(C::MarkRestored(a));
+    let b = w.fork(a, 1, "b");
+    w.wake_fork(b);
+    assert_eq!(w.local(b, "calls/pay").state, StepState::Completed);
+}

@@ -95,6 +95,23 @@ impl World {
         self.begin_turn(id);
     }
 
+    /// Starts an agent whose replay requests another step than `setup`.
+    fn start_diverging(&mut self, id: AgentId) {
+        let step = |name: &str| StepSummary {
+            kind: "local".into(),
+            name: name.into(),
+            preview: None,
+        };
+        let divergence = Box::new(Divergence {
+            recorded: step("setup"),
+            requested: step("other"),
+            upgraded: false,
+            added: false,
+        });
+        self.start(id);
+        self.call(id, P::Replay(ReplayUpdate::Diverged(divergence)));
+    }
+
     /// Deletes a running agent.
     fn remove(&mut self, id: AgentId) {
         self.run(C::Delete(id));

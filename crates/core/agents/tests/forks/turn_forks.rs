@@ -137,3 +137,39 @@ fn forks_end_with_their_turn_and_are_deleted_when_a_later_turn_forks() {
     w.advance(Millis(0));
     assert_eq!(Vec::from_iter(w.table.children(a).map(|it| it.id)), [next]);
 }
+
+#[test]
+fn an_unanswered_call_to_a_fork_does_not_prevent_later_forks() {
+    let (mut w, a, x) = with_candidate();
+    w.act(a, "calls/slow", call("a/t3-x"));
+    w.begin_turn(x);
+    w.save_turn(a, "3");
+    assert_eq!(w.state(x), AgentState::Cancelling);
+    assert_eq!(w.point(a, 3).obstacle, None);
+    w.open_turn(a);
+    fork_self(&mut w, a, "y");
+}
+
+#[test]
+fn a_diverging_constructor_fails_the_calls_to_its_fork() {
+    let (mut w, a) = after_two_turns();
+    w.open_turn(a);
+    let x = fork_self(&mut w, a, "x");
+    w.act(a, "calls/attempt", call("a/t3-x"));
+    w.start_diverging(x);
+    w.advance(Millis(0));
+    let attempt = w.act(a, "calls/attempt", call("a/t3-x"));
+    let error = attempt.error.as_ref().unwrap();
+    assert!(error.message.contains("own name and key"), "{error:?}");
+}
+
+#[test]
+fn the_forks_of_a_restored_program_may_also_have_run() {
+    let (mut w, a) = after_two_turns();
+    w.open_turn(a);
+    w.end(a, RunEnd::Lost);
+    w.run(C::MarkRestored(a));
+    w.start(a);
+    let x = fork_self(&mut w, a, "x");
+    assert!(w.agent(x).restored);
+}

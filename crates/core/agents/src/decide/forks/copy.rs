@@ -48,7 +48,6 @@ impl Draft<'_> {
             fork.epochs.current += u32::from(fork.program != original.program);
             fork.queries.clone_from(&original.queries);
             fork.runners.clone_from(&original.runners);
-            fork.restored = original.restored;
             fork.directory = point.directory;
             // New steps and messages must sort after the copied steps.
             (fork.sequence, fork.dropped) = (original.sequence, original.dropped);

@@ -11,7 +11,7 @@ use crate::decide::{Draft, Result, check_limit, reject};
 use crate::limits::TURN_FORKS_MAX;
 use crate::{
     AgentName, AgentReason, AgentRecord, Budget, Digest, ForkAdoption, NewChild, Payload, Record,
-    RecordKey, StashRecord, StepRecord, Text, TurnRecord,
+    RecordKey, StashRecord, StepRecord, StepWait, Text, TurnRecord,
 };
 
 impl Draft<'_> {
@@ -76,6 +76,23 @@ impl Draft<'_> {
             it.adoption = Some(ForkAdoption { fork, state });
         });
         Ok(())
+    }
+
+    /// Cancels the calls that the forks of the ending turn have not answered. They would stay open
+    /// during those forks' cleanup, and an open step prevents further forks.
+    pub fn withdraw_fork_calls(&mut self, id: AgentId) {
+        let ledger = self.agent(id).fork_ledger();
+        if ledger.is_none_or(|it| it.fork_count == 0) {
+            return;
+        }
+        let forks = self.turn_forks(id);
+        for mut step in self.open_steps(id) {
+            if matches!(step.wait.as_deref(), Some(StepWait::Call { to, .. }) if forks.contains(to))
+            {
+                self.withdraw(&mut step);
+                self.put_step(step);
+            }
+        }
     }
 
     /// Applies the adoption of a turn that has just ended, and cancels the turn's forks.
@@ -162,8 +179,7 @@ fn fork_segment(turn: u64, name: &Name) -> Result<Name> {
 
 /// Checks that a fork's state and files are those of the end of one of its own turns.
 fn check_settled(fork: &AgentRecord) -> Result<()> {
-    let last = fork.turns.as_ref().map(|turns| turns.last);
-    if fork.open_turn().is_none() && last > fork.fork.as_ref().map(|origin| origin.turn) {
+    if fork.open_turn().is_none() && !fork.is_fork_before_turns() {
         return Ok(());
     }
     let message = format!(

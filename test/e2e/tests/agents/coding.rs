@@ -33,3 +33,8 @@ fn a_crash_of_the_coding_agent_fails_only_its_turn() {
 fn a_fork_has_the_earlier_files_and_conversation() {
     run("fork");
 }
+
+#[test]
+fn the_patch_applies_after_a_commit_a_nested_repository_and_text_that_is_not_utf8() {
+    run("patch_of_any_files");
+}

@@ -68,3 +68,12 @@ fork() {
     edit three coding/other; replies 'so far: 2'
     same "$(notes coding/other), $(notes), $(effects)" 'original one three, original one two, once'
 }
+
+patch_of_any_files() {
+    ask 'git commit --allow-empty -m Empty && git init -q app && echo nested > app/file && printf "\351" >> notes.txt'
+    agent approve coding/ada; replies 'so far: 1'
+    agent call coding/ada diff | python3 -c 'import json, sys; sys.stdout.write(json.load(sys.stdin))' > changes.patch
+    git -C project apply ../changes.patch
+    says '^[+]nested' cat changes.patch
+    same "$(wc -c < project/notes.txt) $(ls -A project/app)" '10 file'
+}

@@ -207,6 +207,11 @@ class Faults(unittest.TestCase):
         peer.card_url = public.url
         self.assertEqual((self.start(peer).result(), public.requests), (done(), []))
 
+    def test_a_card_with_a_loopback_address_is_called_at_the_given_origin(self):
+        peer, local = self.peer(), self.peer()
+        peer.url, peer.card_url = peer.origin, local.origin
+        self.assertEqual((self.start(peer).result(), local.requests), (done(), []))
+
     def test_redirects_stay_within_the_origin(self):
         other = self.peer()
         for method in ("card", "SendMessage"):

@@ -137,6 +137,13 @@ test("an A2A card cannot send the call to another server", async (context) => {
   }
 });
 
+test("an A2A card with a loopback address is called at the given origin", async (context) => {
+  const local = await MockPeer.start(context);
+  const { peer, main } = await call(context, {}, {}, async () => (await new prism.A2AAgent(new URL(peer.url).origin).send("hi")).text);
+  peer.cardUrl = local.url;
+  assert.deepEqual([await main.result(), local.requests.length], ["done", 0]);
+});
+
 test("A2A redirects stay within the origin", async (context) => {
   const other = await MockPeer.start(context);
   for (const method of ["card", "SendMessage"]) {

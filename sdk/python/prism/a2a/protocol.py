@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from typing import Any
 from urllib.parse import quote, urlencode, urlsplit
 
@@ -16,6 +17,7 @@ from .tasks import listed, snapshot_of_message, snapshot_of_task
 IDEMPOTENT_MESSAGES = "urn:prism:a2a:extension:idempotent-messages:v1"
 REQUEST_SECONDS = 30.0
 _BINDINGS = ("JSONRPC", "HTTP+JSON")
+_LOOPBACK = re.compile(r"localhost|127(\.\d+){3}|0\.0\.0\.0|::1?")
 _TASK_NOT_FOUND, _INTERNAL_ERROR, _INVALID_AGENT_RESPONSE = -32001, -32603, -32006
 _PAGE_SIZE, _PAGES_MAX = 50, 20
 
@@ -50,9 +52,14 @@ def read_card(network: PeerNetwork, peer: PeerAddress, seconds: float) -> Json:
 def _own_url(peer: PeerAddress, url: str) -> str | None:
     if origin_of(url) == origin_of(peer.url):
         return url
+    if not (origin := origin_of(url)):
+        return None
+    path, listed_path = urlsplit(peer.url).path, urlsplit(url).path
+    # A server that does not know its address lists loopback, as most frameworks do by default.
+    if not path and _LOOPBACK.fullmatch(origin[1]):
+        return peer.url + listed_path
     # A server with several addresses lists its public one. The same path is then the same agent.
-    path = urlsplit(peer.url).path
-    return peer.url if path and origin_of(url) and urlsplit(url).path.rstrip("/") == path else None
+    return peer.url if path and listed_path.rstrip("/") == path else None
 
 
 class PeerClient:

@@ -30,7 +30,7 @@ export function notePeer(peer: PeerAddress): void {
 }
 
 /** Returns the unfinished calls among a turn's steps, which are in the order in which they ended. */
-export function abandonedCalls(steps: Pick<StepView, "name" | "state" | "result">[]): AbandonedCall[] {
+function abandonedCalls(steps: StepView[]): AbandonedCall[] {
   const [routes, calls] = [new Map<string, CallRoute>(), new Map<string, AbandonedCall>()];
   for (const step of steps) {
     const cut = step.name.lastIndexOf("/");

@@ -8,6 +8,7 @@ import { type Fields, isObject, listed, optionalText, snapshotOfMessage, snapsho
 
 /** A server with this extension answers a repeated message with its first task, for at least 24 hours. */
 export const IDEMPOTENT_MESSAGES = "urn:prism:a2a:extension:idempotent-messages:v1";
+const LOOPBACK = /^(localhost|127(\.\d+){3}|0\.0\.0\.0|\[::1?\])$/;
 const BINDINGS: unknown[] = ["JSONRPC", "HTTP+JSON"];
 const [TASK_NOT_FOUND, INTERNAL_ERROR, INVALID_AGENT_RESPONSE] = [-32001, -32603, -32006];
 const [PAGE_SIZE, PAGES_MAX] = [50, 20];
@@ -64,9 +65,13 @@ export async function readCard({ network, peer, ...limits }: PeerLink): Promise<
 
 function ownUrl(peer: PeerAddress, url: string): string | undefined {
   if (originOf(url) === originOf(peer.url)) return url;
-  // A server with several addresses lists its public one. The same path is then the same agent.
+  if (!originOf(url)) return undefined;
   const pathOf = (address: string) => new URL(address).pathname.replace(/\/+$/, "");
-  return pathOf(peer.url) && originOf(url) && pathOf(url) === pathOf(peer.url) ? peer.url : undefined;
+  const { hostname, pathname } = new URL(url);
+  // A server that does not know its address lists loopback, as most frameworks do by default.
+  if (!pathOf(peer.url) && LOOPBACK.test(hostname)) return peer.url + pathname;
+  // A server with several addresses lists its public one. The same path is then the same agent.
+  return pathOf(peer.url) && pathOf(url) === pathOf(peer.url) ? peer.url : undefined;
 }
 
 /** Sends requests along a route. */

@@ -203,9 +203,10 @@ class Faults(unittest.TestCase):
         self.assertEqual(other.requests, [("SendMessage", f"Bearer {TOKEN}")])
 
     def test_a_card_with_a_public_address_is_called_at_the_given_one(self):
-        peer, public = self.peer(), self.peer()
-        peer.card_url = public.url
-        self.assertEqual((self.start(peer).result(), public.requests), (done(), []))
+        for prefix in ("", "/proxy"):
+            peer, public = self.peer(), self.peer()
+            peer.card_url = f"{public.origin}{prefix}/agent"
+            self.assertEqual((self.start(peer).result(), public.requests), (done(), []))
 
     def test_a_card_with_a_loopback_address_is_called_at_the_given_origin(self):
         peer, local = self.peer(), self.peer()

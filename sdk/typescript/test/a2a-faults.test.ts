@@ -130,7 +130,13 @@ test("an answered A2A question is not returned again", async (context) => {
 test("an A2A card cannot send the call to another server", async (context) => {
   const other = await MockPeer.start(context);
   const rpc = `${other.url}/rpc`;
-  for (const [cardUrl, endpoint, expected, requests] of [[rpc, undefined, "untrusted", 0], [other.url, undefined, "done", 0], [rpc, rpc, "done", 1]] as const) {
+  const cases = [
+    [rpc, undefined, "untrusted", 0],
+    [other.url, undefined, "done", 0],
+    [other.url.replace("/agent", "/proxy/agent"), undefined, "done", 0],
+    [rpc, rpc, "done", 1],
+  ] as const;
+  for (const [cardUrl, endpoint, expected, requests] of cases) {
     const { peer, main } = await call(context, {}, { endpoint });
     peer.cardUrl = cardUrl;
     assert.deepEqual([await main.result(), other.requests.length], [expected, requests]);

@@ -58,8 +58,8 @@ def _own_url(peer: PeerAddress, url: str) -> str | None:
     # A server that does not know its address lists loopback, as most frameworks do by default.
     if not path and _LOOPBACK.fullmatch(origin[1]):
         return peer.url + listed_path
-    # A server with several addresses lists its public one. The same path is then the same agent.
-    return peer.url if path and listed_path.rstrip("/") == path else None
+    # A server with several addresses lists its public one, where a proxy may add a prefix to the path.
+    return peer.url if path and listed_path.rstrip("/").endswith(path) else None
 
 
 class PeerClient:

@@ -11,6 +11,7 @@ import type { StepView } from "../wire.ts";
 import { CallAttempts, type CallRoute } from "./attempts.ts";
 import { realNetwork } from "./network.ts";
 import type { PeerAddress } from "./peer.ts";
+import type { WireMessage } from "./protocol.ts";
 import { isObject, optionalText } from "./tasks.ts";
 
 const RETRY_MS = 500;
@@ -77,9 +78,10 @@ function remaining(session: Session): Set<AbandonedCall> {
 
 async function cancel(attempts: CallAttempts, { route, task }: AbandonedCall, started: number): Promise<void> {
   const { signal } = new AbortController();
+  const message: WireMessage = { messageId: route.id, role: "ROLE_USER", parts: [] };
   for (let attempt = 1; ; attempt++) {
     try {
-      await attempts.cancel({ attempt, effectKey: route.id, started, signal }, route, task, { messageId: route.id, role: "ROLE_USER", parts: [] });
+      await attempts.cancel({ attempt, effectKey: route.id, started, signal }, route, task, message);
       return;
     } catch (error) {
       if (!(error instanceof AttemptEnd)) throw error;

@@ -70,8 +70,8 @@ function ownUrl(peer: PeerAddress, url: string): string | undefined {
   const { hostname, pathname } = new URL(url);
   // A server that does not know its address lists loopback, as most frameworks do by default.
   if (!pathOf(peer.url) && LOOPBACK.test(hostname)) return peer.url + pathname;
-  // A server with several addresses lists its public one. The same path is then the same agent.
-  return pathOf(peer.url) && pathOf(url) === pathOf(peer.url) ? peer.url : undefined;
+  // A server with several addresses lists its public one, where a proxy may add a prefix to the path.
+  return pathOf(peer.url) && pathOf(url).endsWith(pathOf(peer.url)) ? peer.url : undefined;
 }
 
 /** Sends requests along a route. */

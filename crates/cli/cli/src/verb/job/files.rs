@@ -106,19 +106,7 @@ async fn deliver(
         ));
     }
     let all = list(server, &id, task).await?;
-    let problem_of = |entry: &TaskFiles| {
-        entry
-            .problem
-            .clone()
-            .or_else(|| Some(format!("the task did not write {}", entry.missing.first()?)))
-    };
-    for (task, why) in all
-        .iter()
-        .filter_map(|entry| Some((entry.task, problem_of(entry)?)))
-        .take(5)
-    {
-        out.note(&format!("outputs of task {task}: {why}"));
-    }
+    note_problems(&all, out);
     if all.iter().any(|entry| entry.problem.is_some()) {
         exit = Exit::Partial;
     }
@@ -152,6 +140,23 @@ async fn deliver(
     fetch_all(server, (&job, task), &files, dir, out)
         .await
         .map(|()| exit)
+}
+
+/// Reports the first few tasks whose outputs are incomplete.
+fn note_problems(all: &[TaskFiles], out: &CliOutput) {
+    let problem_of = |entry: &TaskFiles| {
+        entry
+            .problem
+            .clone()
+            .or_else(|| Some(format!("the task did not write {}", entry.missing.first()?)))
+    };
+    for (task, why) in all
+        .iter()
+        .filter_map(|entry| Some((entry.task, problem_of(entry)?)))
+        .take(5)
+    {
+        out.note(&format!("outputs of task {task}: {why}"));
+    }
 }
 
 fn show(files: &[(u32, &OutputFile)], out: &CliOutput) -> Result<(), Failure> {

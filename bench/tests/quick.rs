@@ -130,7 +130,12 @@ fn agent_turn() {
 #[test]
 fn forks() {
     let metrics = ["total_s", "memory_mib", "disk_mib", "first_turn_s"];
-    check("forks", &metrics, &[]);
+    let result = check("forks", &metrics, &[]);
+    let disk_mib = result["metrics"]["disk_mib"].as_f64();
+    assert!(
+        disk_mib > Some(0.0),
+        "the log's growth is missing: {result}"
+    );
 }
 
 #[test]

@@ -1,12 +1,13 @@
 //! Runs three servers, and measures the growth of their memory and data directories.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Instant;
 
 use anyhow::{Result, ensure};
 use prism_client::Client;
 use tempfile::TempDir;
 
+use super::written::written_bytes;
 use crate::agent_turn::storage::DiskUsage;
 use crate::failover::{leader, wait_until_healthy};
 use crate::procs::{STARTUP_TRIM_WAIT, anonymous_kib};
@@ -23,7 +24,8 @@ pub struct ForkCluster {
 /// The bytes that each server uses.
 pub struct ClusterFootprint {
     memory: Vec<u64>,
-    disk: Vec<u64>,
+    allocated: Vec<u64>,
+    written: Vec<u64>,
 }
 
 impl ForkCluster {
@@ -51,20 +53,22 @@ impl ForkCluster {
     pub fn footprint(&self) -> Result<ClusterFootprint> {
         let memory = Vec::from_iter(self.servers.iter().map(|it| anonymous_kib(it.pid) << 10));
         ensure!(!memory.contains(&0), "a server has exited");
-        let disk = |directory: &Path| DiskUsage::of(&directory.join("data")).disk_bytes;
+        let data = NODE_NAMES.map(|name| self.directory(name).join("data"));
+        let written = data.iter().map(|it| written_bytes(it));
         Ok(ClusterFootprint {
             memory,
-            disk: Vec::from_iter(NODE_NAMES.map(|name| disk(&self.directory(name)))),
+            allocated: Vec::from_iter(data.iter().map(|it| DiskUsage::of(it).disk_bytes)),
+            written: written.collect::<Result<_, _>>()?,
         })
     }
 
-    /// Waits for the last copies of the files, and for the removal of the agent's own directory.
+    /// Waits for background writes and removals, such as the last copies of the files.
     pub async fn settled_footprint(&self) -> Result<ClusterFootprint> {
         let (began, mut last) = (Instant::now(), self.footprint()?);
         loop {
             tokio::time::sleep(2 * STARTUP_TRIM_WAIT).await;
             let next = self.footprint()?;
-            let mut sizes = next.disk.iter().zip(&last.disk);
+            let mut sizes = next.written.iter().zip(&last.written);
             // The log of an idle cluster still grows a little.
             if sizes.all(|(now, before)| now.abs_diff(*before) < 64 << 10) {
                 return Ok(next);
@@ -80,6 +84,9 @@ impl ForkCluster {
 
 impl ClusterFootprint {
     /// The growth of memory and of disk space on all servers. A server that shrank counts as 0.
+    ///
+    /// Allocated blocks miss writes to preallocated space, and written sectors miss the overhead of
+    /// small files, so the disk's growth is the larger of the two.
     pub fn growth_mib(&self, before: &Self) -> (f64, f64) {
         let growth = |now: &[u64], before: &[u64]| {
             let each = now.iter().zip(before).map(|(a, b)| a.saturating_sub(*b));
@@ -87,7 +94,7 @@ impl ClusterFootprint {
         };
         (
             growth(&self.memory, &before.memory),
-            growth(&self.disk, &before.disk),
+            growth(&self.allocated, &before.allocated).max(growth(&self.written, &before.written)),
         )
     }
 }

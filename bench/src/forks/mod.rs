@@ -4,6 +4,7 @@
 //! runs, and must have the files of the first turn.
 
 mod cluster;
+mod written;
 
 use std::time::{Duration, Instant};
 
@@ -36,7 +37,10 @@ pub fn run(scale: Scale) -> Result<Value> {
         eprintln!("creating {forks} forks");
         let mut times = create_forks(&client, forks).await?;
         let took: Duration = times.iter().sum();
-        let (memory_mib, disk_mib) = cluster.footprint()?.growth_mib(&before);
+        let at_once = cluster.footprint()?.growth_mib(&before);
+        // Followers and the database write later than the leader's log.
+        let settled = cluster.settled_footprint().await?.growth_mib(&before);
+        let (memory_mib, disk_mib) = (at_once.0.max(settled.0), at_once.1.max(settled.1));
         let began = Instant::now();
         let found = write(&client, "fork-0", 0).await?;
         let first_turn = began.elapsed();

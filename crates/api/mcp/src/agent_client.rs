@@ -1,5 +1,7 @@
 //! Calls the agents of one namespace, through the routes that the token may use.
 
+use std::time::Duration;
+
 use prism_api::agent::{
     AgentTaskBody, AgentTaskState, AgentTypeView, CallBody, CallState, CallView, Json,
 };
@@ -9,6 +11,8 @@ use sha2::{Digest, Sha256};
 
 use crate::call::ToolCall;
 use crate::error::{ToolError, ToolResult};
+
+const APPROVAL_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(crate) struct AgentClient<'a> {
     pub call: &'a ToolCall,
@@ -91,20 +95,29 @@ impl<'a> AgentClient<'a> {
         Ok(hex::encode(bytes))
     }
 
-    /// Returns a call of the agent `TYPE/KEY`, once it has finished or `wait` has passed.
+    /// Returns a call of the agent `TYPE/KEY`, once it has finished or the tool's wait has passed.
     pub(crate) async fn wait(
         &self,
         agent: &str,
         id: &str,
-        wait: Option<String>,
+        default_seconds: u64,
     ) -> ToolResult<CallView> {
+        let remaining = || self.call.remaining_wait_or(default_seconds);
         if !self.uses_tasks {
-            let request = self.waiting(routes::AgentCallGet.at(agent).at(id), wait);
+            let request = self.waiting(routes::AgentCallGet.at(agent).at(id), remaining());
             return request.call(self.call).await;
         }
         let of = agent.split_once('/').map_or(agent, |(of, _)| of);
-        let request = self.waiting(routes::AgentTaskGet.at(of).at(id), wait);
-        let task = request.call(self.call).await?;
+        let task = loop {
+            let request = self.waiting(routes::AgentTaskGet.at(of).at(id), remaining());
+            let task = request.call(self.call).await?;
+            // The route returns at an approval, which the model cannot answer.
+            let awaits_person = task.state == AgentTaskState::InputRequired;
+            if !awaits_person || task.blocked.is_some() || remaining().is_none() {
+                break task;
+            }
+            tokio::time::sleep(APPROVAL_POLL_INTERVAL).await;
+        };
         Ok(CallView {
             id: task.id,
             state: match task.state {

@@ -16,7 +16,7 @@ use crate::parameter::{Parameter, optional};
 /// Many clients abandon a call after 60 s, even if it reports progress.
 const DEADLINE: Duration = Duration::from_secs(55);
 const WAIT_SECONDS_MAX: u64 = 45;
-const WAIT_SECONDS_DEFAULT: u64 = 30;
+pub(crate) const WAIT_SECONDS_DEFAULT: u64 = 30;
 const RESPONSE_MAX: usize = 8 << 20;
 
 pub(crate) const NAMESPACE: Parameter =

@@ -17,6 +17,8 @@ struct FixedApi {
     caller: Option<String>,
     /// The result of every call. Without one, the wait for it fails.
     result: Option<Value>,
+    /// The states of a task, from the last read to the first. It is then cancelled.
+    task_states: Mutex<Vec<AgentTaskState>>,
     changes: Mutex<Vec<ApiRequest>>,
     reads: Mutex<Vec<ApiRequest>>,
 }
@@ -39,10 +41,14 @@ impl FixedApi {
             "agents/{name}/calls/{id}" => {
                 Some(json!({"id": "c1", "state": "COMPLETED", "result": self.result.as_ref()?}))
             }
-            _ => Some(json!(AgentTaskView {
-                state: AgentTaskState::Cancelled,
-                ..AgentTaskView::sample()
-            })),
+            _ => {
+                let state = self.task_states.lock().unwrap().pop();
+                Some(json!(AgentTaskView {
+                    state: state.unwrap_or(AgentTaskState::Cancelled),
+                    blocked: None,
+                    ..AgentTaskView::sample()
+                }))
+            }
         }
     }
 }
@@ -189,4 +195,19 @@ async fn only_the_wait_that_starts_a_call_is_short() {
     let same_call = json!({"agent": "chat/ada", "call_id": "c1"});
     use_tool(&api, "get_agent_call", same_call).await;
     assert!(!is_short());
+}
+
+#[tokio::test]
+async fn a_caller_token_waits_through_an_approval() {
+    use AgentTaskState::{Completed, InputRequired};
+    for (wait_seconds, state) in [(45, "COMPLETED"), (0, "WAITING")] {
+        let api = Arc::new(FixedApi {
+            caller: Some("partner".to_owned()),
+            task_states: Mutex::new(vec![Completed, InputRequired]),
+            ..FixedApi::default()
+        });
+        let arguments = json!({"agent": "chat/ada", "call_id": "c1", "wait_seconds": wait_seconds});
+        let reply = use_tool(&api, "get_agent_call", arguments).await;
+        assert_eq!(reply["state"], state);
+    }
 }

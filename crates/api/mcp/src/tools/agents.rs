@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::{CURSOR, Effect, LIMIT, Reply, ToolSpec, reply};
 use crate::agent_client::AgentClient;
-use crate::call::{KEY, NAMESPACE, ToolCall, WAIT};
+use crate::call::{KEY, NAMESPACE, ToolCall, WAIT, WAIT_SECONDS_DEFAULT};
 use crate::error::{ToolError, ToolResult};
 use crate::excerpt::{EXCERPT_MAX, Excerpt};
 use crate::parameter::ValueType::{Any, Count, Name};
@@ -116,8 +116,8 @@ pub(crate) async fn start(client: &AgentClient<'_>, of: &str, method: &str) -> R
     }
     let id = client.queue(of, key, method).await?;
     let agent = format!("{of}/{key}");
-    let wait = client.call.remaining_wait_or(FIRST_WAIT_SECONDS);
-    follow(client, &agent, &id, wait).await.map_err(|error| {
+    let reply = follow(client, &agent, &id, FIRST_WAIT_SECONDS).await;
+    reply.map_err(|error| {
         let error = error.with("agent", &agent).with("call_id", &id);
         error.with("outcome", "applied")
     })
@@ -125,17 +125,12 @@ pub(crate) async fn start(client: &AgentClient<'_>, of: &str, method: &str) -> R
 
 async fn resume(call: &ToolCall) -> Reply {
     let client = AgentClient::new(call).await?;
-    follow(
-        &client,
-        call.text("agent"),
-        call.text("call_id"),
-        call.remaining_wait(),
-    )
-    .await
+    let (agent, id) = (call.text("agent"), call.text("call_id"));
+    follow(&client, agent, id, WAIT_SECONDS_DEFAULT).await
 }
 
-async fn follow(client: &AgentClient<'_>, agent: &str, id: &str, wait: Option<String>) -> Reply {
-    let view: CallView = client.wait(agent, id, wait).await?;
+async fn follow(client: &AgentClient<'_>, agent: &str, id: &str, default_seconds: u64) -> Reply {
+    let view: CallView = client.wait(agent, id, default_seconds).await?;
     let mut fields = json!({"agent": agent, "call_id": id, "state": view.state});
     if let Some(result) = &view.result {
         let (name, value) = result_field(result, client.call.count("offset"))?;

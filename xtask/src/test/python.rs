@@ -44,6 +44,18 @@ const TYPED_PYTHON: &[&str] = &[
     "test/released",
 ];
 
+/// The SDK's package, and the typed programs that import it. Their file names must differ.
+const SDK_SOURCES: &[&str] = &[
+    "prism",
+    "../../bench/src/forks",
+    "../../examples/agents",
+    "../../examples/hello-agent",
+    "../../test/e2e/tests/a2a/desk.py",
+    "../../test/e2e/tests/agents/a2a_calls/caller.py",
+    "../../test/e2e/tests/agents/a2a_calls/relay.py",
+    "../../test/e2e/tests/agents/forks",
+];
+
 /// Runs the tests and the linters, each if its tools are there.
 pub fn run(session: &Session<'_>) -> Result<Outcome> {
     Ok(sdk_tests(session)?.and(lints(session)?))
@@ -106,7 +118,7 @@ fn lints(session: &Session<'_>) -> Result<Outcome> {
     // Reading the E2B SDKs and the agent frameworks takes a minute, so only the long tier checks their use.
     let (tools, e2b, adapters): (&[&str], _, _) = match session.options.long {
         true => (
-            &["python_linters", "e2b", "frameworks"],
+            &["python_linters", "e2b", "frameworks", "acp_agent"],
             format!("--follow-untyped-imports --python-executable={E2B_PYTHON}"),
             format!("--python-executable={FRAMEWORKS_PYTHON}"),
         ),
@@ -117,7 +129,9 @@ fn lints(session: &Session<'_>) -> Result<Outcome> {
         ),
     };
     let everywhere = "check --isolated --no-cache --select=E4,E7,E9,F --extend-exclude=target,crates/runtime/sandbox/tests/probes";
-    let sdk_sources = "prism ../../examples/agents ../../examples/hello-agent ../../bench/src/forks ../../test/e2e/tests/agents/forks";
+    let sdk_sources = SDK_SOURCES.join(" ");
+    // An actor copies its class attributes, so RUF012 does not apply to the examples.
+    let examples = format!("--no-cache --config={SDK}/pyproject.toml examples/agents");
     let strict = |args: &str| format!("--strict --cache-dir=/dev/null {args}");
     let runs = [
         (".", RUFF, everywhere.to_owned()),
@@ -129,6 +143,8 @@ fn lints(session: &Session<'_>) -> Result<Outcome> {
         ),
         (SDK, RUFF, "check --no-cache".to_owned()),
         (SDK, RUFF, "format --no-cache --check".to_owned()),
+        (".", RUFF, format!("check --ignore=RUF012 {examples}")),
+        (".", RUFF, format!("format --check {examples}")),
         (SDK, MYPY, strict(&format!("{adapters} {sdk_sources}"))),
     ];
     session.with_tools("ruff and mypy", 1, &Needs::of(tools)?, |view| {

@@ -6,7 +6,7 @@ write_python() {
     echo "{agent: $1, python: none, command: [python3, $2], files: [$2, project.txt], idle_after: 200ms, keep_warm: 0s,
         volumes: [{name: shared, at: /outside}], resources: {cpu: 100m, memory: 256Mi}, ${3:-}}" > "$1.yaml"
 }
-start_coder() { write_python coder coder.py "$@"; agent run coder.yaml --detach; }
+start_coder() { write_python coder editor.py "$@"; agent run coder.yaml --detach; }
 # edits AGENT WORD ALL_WORDS checks the state, /agent and the working directory.
 edits() { same "$(agent send "$1" "$2" --wait)" "[\"$3\",\"$3\",\"base $3\"]"; }
 # The effects without the constructor's, which must have happened once.
@@ -20,7 +20,7 @@ past_turn() {
     edits other three 'one three'; edits coder four 'one two four'
     same "$(turn_effects)" '1:one 1:two 1:three 1:four'
 
-    write_python fixed coder.py "env: {VERSION: '2'}"
+    write_python fixed editor.py "env: {VERSION: '2'}"
     ends 2 agent fork coder --at 1 --as fixed --spec fixed.yaml --resend < /dev/null 2> listed
     says 'effect.*1:four' cat listed; ends 1 agent get fixed
     says '"base one two four five"' agent fork coder --at 1 --as fixed --spec fixed.yaml --resend --yes --message five --wait
@@ -51,7 +51,7 @@ metrics() { http-request -H "Authorization: Bearer $(context token)" "$(context 
 cold_agents() { soon says "^prism_cold_records.kind=\"agent\". $1\$" metrics; }
 cold_type() {
     export PRISM_COOL_AFTER=0s; start_server
-    write_python chat coder.py; agent deploy chat.yaml
+    write_python chat editor.py; agent deploy chat.yaml
     edits chat/ada one one; edits chat/ada two 'one two'
     cold_agents 1; agent fork chat/ada --at 1 --as chat/eve; cold_agents 2
     crash s1; serve s1; healthy s1 s1

@@ -90,8 +90,14 @@ impl JobInput {
     }
 
     /// Whether the mount would cover an upload, given by its path in the working directory.
+    /// Files that only keep a directory in or out of version control do not count.
     pub fn hides(&self, upload: &str) -> bool {
-        crate::paths::is_within(&format!("{}/{upload}", crate::TASK_DIR), &self.at)
+        let is_placeholder = matches!(
+            upload.rsplit_once('/'),
+            Some((_, ".gitkeep" | ".gitignore" | ".prismignore"))
+        );
+        !is_placeholder
+            && crate::paths::is_within(&format!("{}/{upload}", crate::TASK_DIR), &self.at)
     }
 
     /// Whether each task's outputs get a directory that is named by the task's index.

@@ -80,6 +80,7 @@ fn an_input_can_neither_hide_an_upload_nor_contain_an_output() {
     for (field, value, problem) in [
         ("files", file("data/raw"), Some("would hide")),
         ("files", file("data.csv"), None),
+        ("files", file("data/.gitkeep"), None),
         ("outputs", json!(["data/y"]), Some("read-only input")),
         ("outputs", json!(["data"]), Some("read-only input")),
         ("outputs", json!(["database"]), None),

@@ -4,9 +4,6 @@ use std::fmt;
 
 use prism_spec::{JobInput, Submission, TASK_DIR};
 
-/// These only keep a directory, or its contents, in or out of version control.
-const PLACEHOLDERS: [&str; 3] = [".gitkeep", ".gitignore", ".prismignore"];
-
 /// An uploaded file below the mount path of an input.
 #[derive(Debug)]
 pub struct HiddenUpload {
@@ -46,7 +43,6 @@ pub fn check(submission: &Submission) -> Result<(), HiddenUpload> {
             paths.extend(files.map(|it| &it.path));
         }
     }
-    paths.retain(|path| !is_placeholder(path));
     for input in &spec.attached.job_inputs {
         if let Some(path) = paths.iter().find(|path| input.hides(path)) {
             let (input, path) = (input.clone(), (*path).clone());
@@ -54,9 +50,4 @@ pub fn check(submission: &Submission) -> Result<(), HiddenUpload> {
         }
     }
     Ok(())
-}
-
-fn is_placeholder(path: &str) -> bool {
-    path.rsplit_once('/')
-        .is_some_and(|(_, name)| PLACEHOLDERS.contains(&name))
 }

@@ -88,7 +88,7 @@ impl Draft<'_> {
             directory: None,
         };
         if self.stash(id, &stash).is_err() {
-            self.update_turns(id, |turns| turns.open = None);
+            self.drop_turn(id);
         }
         self.return_messages(unread);
     }

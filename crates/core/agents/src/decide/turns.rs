@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use prism_types::{AgentId, Reason};
 
+use super::cancelled_turns::kept_steps;
 use super::finish::{Outcome, bounded};
 use super::journal::{fiber_prefix, with_prefix};
 use super::{Draft, Result, reject};
-use crate::limits::{TURN_STEPS_KEPT, TURNS_KEPT};
+use crate::limits::TURNS_KEPT;
 use crate::{
     AgentTurns, NewStash, OpenTurn, Payload, Record, RecordKey, StepRecord, Text, TurnArchive,
     TurnRecord,
@@ -25,8 +26,9 @@ impl Draft<'_> {
     /// Makes the message of this `receive` step start the next turn.
     pub fn expect_turn(&mut self, id: AgentId, receive: &Text) {
         if self.turn_receive(id) != Some(receive) {
+            self.drop_turn(id);
             self.update_turns(id, |turns| {
-                (turns.receive, turns.open) = (Some(receive.clone()), None);
+                turns.receive = Some(receive.clone());
                 turns.reads_outside = false;
             });
         }
@@ -74,7 +76,8 @@ impl Draft<'_> {
             .turn_receive(id)
             .is_some_and(|name| self.step(id, name).is_none())
         {
-            self.update_turns(id, |turns| (turns.receive, turns.open) = (None, None));
+            self.drop_turn(id);
+            self.update_turns(id, |turns| turns.receive = None);
         }
     }
 
@@ -109,7 +112,8 @@ impl Draft<'_> {
                 .filter(|step| step.sequence > receive.sequence),
         );
         steps.sort_by_key(|step| step.sequence);
-        let shown = steps.split_off(steps.len().saturating_sub(TURN_STEPS_KEPT));
+        let step_count = steps.len() as u32;
+        let shown = kept_steps(steps, open.cancelled);
         if let Some(call) = message.call {
             self.reply(id, call, outcome);
         }
@@ -126,7 +130,7 @@ impl Draft<'_> {
             finished: self.now,
             version,
             usage,
-            step_count: (steps.len() + shown.len()) as u32,
+            step_count,
             steps: shown.into_iter().map(Arc::new).collect(),
             point: None,
         };

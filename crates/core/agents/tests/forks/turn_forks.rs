@@ -115,6 +115,18 @@ fn a_failed_turn_adopts_nothing() {
 }
 
 #[test]
+fn a_dropped_turn_adopts_nothing_and_cancels_its_forks() {
+    let (mut w, a, x) = with_candidate();
+    w.act(a, "calls/adopt", adoption("a/t3-x", true));
+    let mut stash = w.saving(a, "3");
+    stash.turn = None;
+    w.call(a, P::Stash(stash));
+    assert_eq!(w.state(x), AgentState::Cancelled);
+    w.take_turn(a, "4");
+    assert_eq!(w.saved(a), ("4", version("4")));
+}
+
+#[test]
 fn a_fork_in_the_middle_of_a_turn_cannot_be_adopted() {
     let (mut w, a, x) = with_candidate();
     w.act(a, "calls/adopt", adoption("a/t3-x", true));

@@ -102,13 +102,26 @@ impl Draft<'_> {
         fiber: &Text,
         turn: &TurnRecord,
     ) -> Result<()> {
-        let Some(ledger) = self.agent(id).fork_ledger() else {
-            return Ok(());
-        };
-        let (adoption, has_forks) = (ledger.adoption, ledger.fork_count > 0);
+        let adoption = self.agent(id).fork_ledger().and_then(|it| it.adoption);
         if let Some(adoption) = adoption.filter(|_| turn.outcome.is_ok()) {
             self.continue_from(id, fiber, adoption)?;
         }
+        self.cancel_turn_forks(id);
+        Ok(())
+    }
+
+    /// Closes the open turn without a record. As in a failed turn, the agent adopts nothing.
+    pub fn drop_turn(&mut self, id: AgentId) {
+        self.withdraw_fork_calls(id);
+        self.cancel_turn_forks(id);
+        self.update_turns(id, |turns| turns.open = None);
+    }
+
+    fn cancel_turn_forks(&mut self, id: AgentId) {
+        let Some(ledger) = self.agent(id).fork_ledger() else {
+            return;
+        };
+        let has_forks = ledger.fork_count > 0;
         self.update_ledger(id, |it| {
             (it.forked_turn, it.fork_count, it.adoption) = (0, 0, None);
         });
@@ -118,7 +131,6 @@ impl Draft<'_> {
                 self.cancel_because(fork, AgentReason::ParentFinished, message);
             }
         }
-        Ok(())
     }
 
     /// The committed sub-agents that are forks.

@@ -13,6 +13,7 @@ pub use crate::disk::{DiskCapacity, enforced_limit};
 pub use crate::facts::{keeps_files_on_disk, reclaimable_bytes, scarcer};
 pub use crate::host_programs::last_install;
 pub use crate::instances::agents::commands::exit_code;
+pub use crate::instances::agents::staging::add_variables as add_agent_variables;
 pub use crate::instances::input_ledger::{InputLedger, InputVerdict};
 pub use crate::instances::probes::http_get;
 pub use crate::instances::table::{InstanceTable, TableState};

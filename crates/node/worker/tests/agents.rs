@@ -176,3 +176,22 @@ async fn logs_are_served_without_an_instance() {
         .unwrap();
     assert_eq!((&chunk.data[..], chunk.end), (&b"hello"[..], true));
 }
+
+#[test]
+fn the_hash_seed_of_a_fork_yields_to_that_of_its_image() {
+    let (mut spec, mut staged) = (
+        InstanceSpec::clone(&agent()),
+        prism_driver::StagedEnv::default(),
+    );
+    let variable = AgentIdentity::HASH_SEED_VARIABLE.to_owned();
+    spec.env.insert(variable, "7".to_owned());
+    prism_worker::internals::add_agent_variables(&spec, &mut staged);
+    for (of_image, expected) in [(None, "7"), (Some("0"), "0")] {
+        let mut env = prism_types::Env::default();
+        if let Some(seed) = of_image {
+            env.set("PYTHONHASHSEED", seed);
+        }
+        staged.apply_to(&mut env);
+        assert_eq!(env.get("PYTHONHASHSEED"), Some(expected));
+    }
+}

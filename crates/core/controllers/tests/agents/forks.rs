@@ -132,7 +132,8 @@ fn a_fork_runs_the_program_of_its_turn_with_the_hash_seed_of_its_original() {
     let spec = &c.state.agent_instance(agent).unwrap().spec;
     assert_eq!(spec.main_command(), ["x"]);
     let seed = prism_spec::AgentIdentity::hash_seed(AGENT);
-    assert_eq!(spec.env["PYTHONHASHSEED"], seed.to_string());
+    assert_eq!(spec.env["PRISM_HASH_SEED"], seed.to_string());
+    assert!(!spec.env.contains_key("PYTHONHASHSEED"));
 }
 
 #[test]

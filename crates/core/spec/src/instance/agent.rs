@@ -23,6 +23,10 @@ pub struct AgentIdentity {
 }
 
 impl AgentIdentity {
+    /// The variable that passes a fork's seed to its node. The node applies it as a default, because
+    /// an image's `PYTHONHASHSEED` must win as it does for the original.
+    pub const HASH_SEED_VARIABLE: &str = "PRISM_HASH_SEED";
+
     /// Gives Python's sets the same order in each run. Replays depend on it, so it must not change.
     pub fn hash_seed(agent: AgentId) -> u32 {
         agent.to_string().bytes().fold(0, |seed: u32, byte| {

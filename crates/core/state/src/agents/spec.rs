@@ -45,9 +45,9 @@ pub(crate) fn run_spec(template: &AgentProgram, agent: &AgentRecord, fence: u64)
         program.args = None;
     }
     if agent.fork.is_some() {
-        let seed = || AgentIdentity::hash_seed(agent.family()).to_string();
-        let variable = spec.env.entry("PYTHONHASHSEED".to_owned());
-        variable.or_insert_with(seed);
+        let seed = AgentIdentity::hash_seed(agent.family()).to_string();
+        let variable = AgentIdentity::HASH_SEED_VARIABLE.to_owned();
+        spec.env.insert(variable, seed);
     }
     spec.grace = Some(template.grace().min(KILL_AFTER));
     spec.agent = Some(Box::new(AgentIdentity {

@@ -6,7 +6,7 @@ use prism_agent_files::RootLayout;
 use prism_agent_host::{RunConfig, SOCKET_NAME};
 use prism_driver::{DiskSource, StagedEnv, StagedInstance, Volume};
 use prism_lifecycle::SavedInstance;
-use prism_spec::{ImageRef, InstanceSpec, TASK_DIR};
+use prism_spec::{AgentIdentity, ImageRef, InstanceSpec, TASK_DIR};
 use prism_types::agent::{DIRECTORY, SOCKET_DIR};
 
 use super::sandbox::AgentSandbox;
@@ -18,7 +18,7 @@ use crate::staging::program_owner;
 pub(crate) const PYTHON_DIR: &str = "/run/prism-python";
 
 /// Adds the variables of an agent's program and commands.
-pub(crate) fn add_variables(spec: &InstanceSpec, env: &mut StagedEnv) {
+pub fn add_variables(spec: &InstanceSpec, env: &mut StagedEnv) {
     let Some(agent) = &spec.agent else {
         return;
     };
@@ -32,7 +32,8 @@ pub(crate) fn add_variables(spec: &InstanceSpec, env: &mut StagedEnv) {
         values.set("PRISM_AGENT_ENTRY", entry);
     }
     env.search_paths.set("PYTHONPATH", PYTHON_DIR);
-    let seed = prism_spec::AgentIdentity::hash_seed(agent.id);
+    let of_original = spec.env.get(AgentIdentity::HASH_SEED_VARIABLE).cloned();
+    let seed = of_original.unwrap_or_else(|| AgentIdentity::hash_seed(agent.id).to_string());
     env.defaults.set("PYTHONHASHSEED", seed);
 }
 

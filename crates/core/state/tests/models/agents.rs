@@ -258,6 +258,17 @@ fn a_running_fork_stays_under_the_shared_limit_when_its_original_is_deleted() {
 }
 
 #[test]
+fn a_fork_without_committed_calls_stays_under_the_limit_of_its_deleted_original() {
+    let (mut leader, root, _) = with_agent(tokens(10));
+    start_fork(&mut leader.w, root);
+    let (_, mut meter) = add_fork(&mut leader.w, root, "chat/c");
+    leader.read(&meter);
+    remove(&mut leader, root);
+    meter.spend(10);
+    waits(leader.call(&mut meter, 1), BudgetSpent);
+}
+
+#[test]
 fn the_spent_budget_of_a_steps_job_does_not_pause_the_agent() {
     let (mut leader, root, _) = with_agent(tokens(10));
     let mut meter = start_job(&mut leader.w, root, tokens(2));

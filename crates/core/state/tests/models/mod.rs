@@ -180,7 +180,7 @@ impl Leader {
         let command = command.into();
         let decided = decide(&self.w.state, &command, self.w.now).unwrap();
         self.w.ok(command);
-        self.admission.observe(&decided.changes);
+        self.admission.observe(&self.w.state, &decided.changes);
     }
 
     fn answer(&mut self, node: NodeId, request: &AdmissionRequest) -> Admission {

@@ -47,7 +47,7 @@ impl Leader {
             state.attach_cold(source.clone());
             self.working.attach_cold(source.clone());
             self.cold_source.replace(source);
-            shared.model_calls.after_commit(&round.changes);
+            shared.model_calls.after_commit(&state, &round.changes);
             self.control.record_activity(&state, &round.changes);
             self.control.wake_agent_waiters(&state, &round.changes);
             self.control

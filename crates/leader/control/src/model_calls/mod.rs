@@ -37,8 +37,8 @@ impl ModelCalls {
     }
 
     /// Call this while holding the write lock under which `changes` were applied.
-    pub(crate) fn after_commit(&self, changes: &[Change]) {
-        self.admission.lock().observe(changes);
+    pub(crate) fn after_commit(&self, state: &State, changes: &[Change]) {
+        self.admission.lock().observe(state, changes);
         let changes_limit = |it: &Change| {
             matches!(
                 it,

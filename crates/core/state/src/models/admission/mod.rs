@@ -9,14 +9,15 @@ mod rules;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use prism_agents::{AgentChange, RecordKey};
 use prism_types::model::{MeterSnapshot, ModelSpend, ModelTerms, RefusalCause};
 use prism_types::{Id, Millis, NodeId, NodeState, TimeMs};
 
 use super::WideSpend;
 use super::limits::ModelScope;
-use super::record::{MeterMark, MeterReport};
+use super::record::{MeterReport, ModelAttribution};
 use crate::ledger::set_entry;
-use crate::{Change, DataFormat, ModelChange, State};
+use crate::{AgentStateChange, Change, DataFormat, ModelChange, State};
 use meter::LiveMeter;
 
 pub use rules::CallVerdict;
@@ -139,25 +140,50 @@ impl CallAdmission {
 
     /// Follows committed changes. No request may be decided between applying them to the state and
     /// this call, because their growth would count twice.
-    pub fn observe(&mut self, changes: &[Change]) {
+    pub fn observe(&mut self, state: &State, changes: &[Change]) {
+        let mut removed_agents = BTreeSet::new();
         for change in changes {
             if let Change::Model(ModelChange::Mark(id, Some(mark))) = change {
                 self.edit(mark.node, *id, |meter| meter.set_mark(mark));
-                self.reattribute(*id, mark);
+                self.reattribute(mark.node, *id, &mark.attribution);
+            } else if let Change::Agent(AgentStateChange::Table(change)) = change
+                && let AgentChange::Remove(RecordKey::Agent(id)) = change
+            {
+                removed_agents.insert(id.0);
+            }
+        }
+        if !removed_agents.is_empty() {
+            self.follow_budget_holders(state, &removed_agents);
+        }
+    }
+
+    /// Updates the meters that counted for a removed agent. One without a mark is in no change.
+    fn follow_budget_holders(&mut self, state: &State, removed: &BTreeSet<Id>) {
+        let mut orphans = Vec::new();
+        for (node, meters) in &self.meters {
+            for (id, meter) in meters {
+                if (meter.attribution.lineage.last()).is_some_and(|it| removed.contains(it)) {
+                    orphans.push((*node, *id, meter.owner));
+                }
+            }
+        }
+        for (node, id, owner) in orphans {
+            if let Some(attribution) = state.meter_attribution(node, id, owner) {
+                self.reattribute(node, id, &attribution);
             }
         }
     }
 
-    /// Moves a meter's pending calls to the scopes of its mark, which change when a fork takes over
-    /// its family's budget.
-    fn reattribute(&mut self, id: Id, mark: &MeterMark) {
-        let meters = self.meters.get_mut(&mark.node);
+    /// Moves a meter's pending calls to its new scopes, which change when a fork takes over its
+    /// family's budget.
+    fn reattribute(&mut self, node: NodeId, id: Id, attribution: &ModelAttribution) {
+        let meters = self.meters.get_mut(&node);
         if let Some(meter) = meters.and_then(|it| it.get_mut(&id))
-            && meter.attribution != mark.attribution
+            && meter.attribution != *attribution
         {
             let (pending, none) = (meter.pending(), Default::default());
             replace_pending(&mut self.pending, &meter.scopes, pending, none);
-            meter.attribution.clone_from(&mark.attribution);
+            meter.attribution.clone_from(attribution);
             meter.scopes = meter.attribution.scopes();
             replace_pending(&mut self.pending, &meter.scopes, none, pending);
         }

@@ -122,6 +122,14 @@ impl AgentTable {
             return Rejection::new(Reason::WrongState, message);
         }
         let last = agent.turns.as_ref().map_or(0, |turns| turns.last);
+        let wanted = turn.unwrap_or(last);
+        if let Some(origin) = agent.fork.as_ref().filter(|it| wanted <= it.turn) {
+            let message = format!(
+                "fork {name} has no fork point at turn {wanted}, because it starts after turn {} of {1}; fork {1} instead",
+                origin.turn, origin.name
+            );
+            return Rejection::new(Reason::NotFound, message);
+        }
         let message = match self.oldest_fork_point(agent.id).zip(turn) {
             Some((oldest, turn)) => format!(
                 "agent {name} has no fork point at turn {turn}; choose a turn from {oldest} to {last}"

@@ -123,3 +123,13 @@ fn a_sub_agent_leaves_no_points() {
     w.take_turn(child, "1");
     assert_eq!(w.table.oldest_fork_point(child), None);
 }
+
+#[test]
+fn a_fork_refers_to_its_original_for_the_turns_before_its_own() {
+    let (mut w, a) = after_two_turns();
+    let b = w.fork(a, 2, "b");
+    for turn in [None, Some(1), Some(2)] {
+        let error = w.table.missing_fork_point(w.agent(b), turn);
+        assert!(error.message.ends_with("fork a instead"), "{error:?}");
+    }
+}

@@ -59,6 +59,13 @@ cold_type() {
     edits chat/eve three 'one three'; has chat/eve agent_type chat
 }
 
+keyed_file() {
+    start_server; write_python chat coder.py; agent deploy chat.yaml
+    edits chat/notes one one; edits chat/note one one
+    agent fork chat/notes --as chat/eve 2> warned; says '"notes" is still named after the key' cat warned
+    agent fork chat/note --as chat/bob 2> warned; lacks 'named after' cat warned
+}
+
 # Collection takes several passes, 30 seconds apart.
 deleted_original() {
     start_server; start_coder

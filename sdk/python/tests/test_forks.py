@@ -1,5 +1,7 @@
 """Tests forks of a past turn, and actors that fork themselves."""
 
+import asyncio
+
 from test_runner import Case, effect, effects
 
 import prism
@@ -156,6 +158,44 @@ class PastTurns(Case):
             with self.assertRaises(prism.ApiError) as raised:
                 agent.fork(name, at=at)
             self.assertEqual(raised.exception.reason, reason)
+
+
+@prism.step
+async def undo(name: str) -> None:
+    effect(name)
+
+
+class Tenant(prism.Actor):
+    def __init__(self) -> None:
+        self._is_leaving = asyncio.Event()
+        self._lease = asyncio.create_task(self._hold())
+
+    async def _hold(self) -> None:
+        await self._is_leaving.wait()
+        with prism.cleanup():
+            await undo("lease")
+
+    @prism.on_message
+    async def stay(self, nights: int) -> None:
+        try:
+            await prism.sleep.aio(f"{nights}d")
+        except prism.Cancelled:
+            with prism.cleanup():
+                await undo("stay")
+            self._is_leaving.set()
+            await self._lease
+            raise
+
+
+class CancelledForks(Case):
+    def test_only_the_original_cleans_up_outside_turns(self):
+        original = self.runner.start(Tenant)
+        original.call("stay", 0)
+        for agent in (original.fork("other"), original):
+            agent.send(1)
+            agent.cancel()
+            self.assertEqual(agent.state, "CANCELLED")
+        self.assertEqual(effects, ["stay", "stay", "lease"])
 
 
 class OwnForks(Case):

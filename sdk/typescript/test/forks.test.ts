@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { readFileSync, writeFileSync } from "node:fs";
 import { type TestContext, test } from "node:test";
 
-import { actor, adopt, approval, currentTurn, directory, fork, info, sleep, step, subscribe } from "../src/index.ts";
+import { actor, adopt, approval, cleanup, currentTurn, directory, fork, info, sleep, step, subscribe } from "../src/index.ts";
 import { Runner, type RunnerOptions } from "../src/testing/index.ts";
 import { start } from "./support.ts";
 
@@ -159,4 +159,33 @@ test("work that needs the files cannot follow an adoption", async (context) => {
 
 test("an agent without turns cannot fork", async (context) => {
   await assert.rejects(start(context, () => fork("a")).main.result(), /only in a turn/);
+});
+
+test("only the original cleans up outside turns", async (context) => {
+  let leave: () => Promise<void>;
+  const tenant = actor("tenant", {
+    init() {
+      const { promise, resolve } = Promise.withResolvers<void>();
+      const lease = promise.then(() => cleanup(() => write("lease")));
+      leave = () => (resolve(), lease);
+      return {};
+    },
+    async onMessage(_, nights: number) {
+      const ownLeave = leave;
+      await sleep(`${nights}d`).catch(async (error: unknown) => {
+        await cleanup(() => write("stay"));
+        await ownLeave();
+        throw error;
+      });
+    },
+  });
+  const original = newRunner(context).start(tenant);
+  await original.call("onMessage", 0);
+  const other = await original.fork("other");
+  for (const agent of [original, other]) {
+    await agent.send(1);
+    await agent.cancel();
+    assert.equal(agent.state, "CANCELLED");
+  }
+  assert.deepEqual(effects, ["stay", "lease", "stay"]);
 });

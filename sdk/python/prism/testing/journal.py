@@ -50,6 +50,9 @@ def begin(agent: AgentRecord, request: Json) -> Step | None:
         return step
     if not (step and step.has_outcome):
         agent.check_not_cancelled(cleanup)
+        if agent.is_shared_cleanup(name):
+            agent.cluster.end(agent, "CANCELLED")
+            return None
     if not step or not (step.has_outcome or step.state == "WAITING" or (step.due or 0) > agent.cluster.now):
         if not agent.needs_run or (request.get("writes") and agent.writer()):
             return None

@@ -284,6 +284,12 @@ class AgentRecord:
         if self.phase == "ACTIVE":
             self.phase, self.reason, self.error = "PARKED", reason, message
 
+    def is_shared_cleanup(self, name: str) -> bool:
+        """Return whether a cancelled fork has reached cleanup outside turns, which only its original runs."""
+        fiber = (self.turn_receive or "").rpartition("/")[0]
+        is_in_turns = bool(fiber) and name.startswith(f"{fiber}/")
+        return self.is_fork and self.phase == "CANCELLING" and not is_in_turns
+
     def check_not_cancelled(self, cleanup: bool) -> None:
         if self.is_ending and not cleanup:
             raise ApiError("cancelled", f"agent {self.name} was cancelled; only cleanup steps may run")

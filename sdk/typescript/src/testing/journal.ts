@@ -76,6 +76,10 @@ export function begin(world: World, agent: AgentRecord, request: StepRequest, pr
   if (step && hasOutcome(step)) return step;
   if (step?.state === "RUNNING") throw new Refusal("step_in_progress", `step ${step.name} is already running`);
   if (agent.state === "CANCELLING" && !request.cleanup) throw new Refusal("cancelled", `agent ${agent.name} was cancelled`);
+  if (isSharedCleanup(agent, request.name)) {
+    world.finish(agent, "CANCELLED");
+    return undefined;
+  }
   if (step?.state === "WAITING" || step?.blocked || (step?.due ?? 0) > world.now || awaitsWriter(agent, request)) return undefined;
   step ??= record(world, agent, request);
   Object.assign(step, { request, action: actionOf(request), identity, attempt: step.attempt + 1, error: undefined, stream: "" });
@@ -84,6 +88,12 @@ export function begin(world: World, agent: AgentRecord, request: StepRequest, pr
   else if (step.kind !== "local") performAction(world, agent, step);
   else Object.assign(step, { state: "RUNNING", due: request.timeout && world.now + length(request.timeout) + TIMEOUT_GRACE_MS });
   return step.state === "RUNNING" || hasOutcome(step) ? step : undefined;
+}
+
+/** Whether a cancelled fork has reached cleanup outside turns, which only its original runs. */
+function isSharedCleanup({ isFork, state, turnStep }: AgentRecord, name: string): boolean {
+  const prefix = turnStep?.name.slice(0, turnStep.name.lastIndexOf("/") + 1);
+  return isFork && state === "CANCELLING" && !(prefix && name.startsWith(prefix));
 }
 
 export function openWriter({ steps }: AgentRecord): StepRecord | undefined {

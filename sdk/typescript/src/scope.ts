@@ -39,6 +39,8 @@ export class Scope {
   turn: (Turn & { state: ActorState; carried: CarriedCalls; edits: TurnEdits; adoption?: { state: boolean } }) | undefined;
   /** The default for steps that do not set this option. */
   onExhausted: "raise" | undefined;
+  /** Runs before an enclosing stash waits for a step of this fiber. */
+  beforeStash: (() => void) | undefined;
   /** Whether this is the handler of a read-only call. */
   reading = false;
   cancelled = false;

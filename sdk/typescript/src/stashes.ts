@@ -40,6 +40,7 @@ export async function commitStash(scope: Scope, fields: () => StashFields | Kept
   caller.checkCanSave("a stash");
   if (caller.attempt !== scope.attempt) throw new UsageError(`a step cannot stash its fiber ${path}; stash after the step`);
   for (let active; (active = openWork(scope)); ) {
+    for (const { call } of unread(scope)) call.scope.beforeStash?.();
     await active.settled.promise.catch(ignore);
     await nextTick(caller);
   }

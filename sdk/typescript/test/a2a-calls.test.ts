@@ -124,6 +124,40 @@ test("a turn that ends after a race cancels the A2A task that lost", async (cont
   assert.deepEqual([agent.turns.map(({ state }) => state), peer.cancelled], [["COMPLETED", "COMPLETED"], ["task-1", "task-2"]]);
 });
 
+test("a turn does not wait for an A2A call that it has abandoned", async (context) => {
+  const failLater = () => prism.sleep("1m").then(() => Promise.reject(new Error("gave up")));
+  const turns: [() => Promise<unknown>, string][] = [
+    [() => Promise.race([billing.send("hi"), prism.sleep("1m")]), "COMPLETED"],
+    [() => Promise.race([ask(), prism.sleep("1m")]), "COMPLETED"],
+    [() => Promise.all([billing.send("hi"), failLater()]), "FAILED"],
+  ];
+  for (const [index, [onMessage, state]] of turns.entries()) {
+    for (const replayAlways of [false, true]) {
+      const relay = prism.actor(`impatient-${index}-${replayAlways}`, { init: () => ({}), onMessage });
+      const { runner } = start(context, () => null, { replayAlways });
+      const [peer, agent] = [runner.stubA2A(URL, keepWorking), runner.start(relay, undefined, { name: "relay" })];
+      agent.send("hi");
+      await runner.advance("2m");
+      assert.deepEqual([agent.turns.map((turn) => turn.state), peer.cancelled], [[state], ["task-1"]], `turn ${index}`);
+    }
+  }
+});
+
+test("a turn finishes an A2A call that it has started in the background", async (context) => {
+  const onMessage = () => {
+    billing.send("one").catch(() => undefined);
+    void ask();
+  };
+  const { runner } = start(context, () => null);
+  const peer = runner.stubA2A(URL, keepWorking);
+  const agent = runner.start(prism.actor("notifier", { init: () => ({}), onMessage }), undefined, { name: "notifier" });
+  agent.send("hi");
+  await runner.advance("2m");
+  for (const task of ["task-1", "task-2"]) peer.finish(task, "done");
+  await runner.advance("1m");
+  assert.deepEqual([agent.turns.map(({ state }) => state), peer.cancelled], [["COMPLETED"], []]);
+});
+
 test("identical parallel A2A calls are separate messages", async (context) => {
   const { runner, main } = start(context, async () => (await Promise.all([1, 2, 3].map(() => billing.send("hi")))).map(({ task }) => task));
   const peer = runner.stubA2A(URL, () => "ok");

@@ -1,5 +1,6 @@
 // The program's handle on an agent that speaks A2A.
 
+import { demandFor } from "../demand.ts";
 import { type Duration, milliseconds } from "../duration.ts";
 import { UsageError } from "../errors.ts";
 import { fiber } from "../fibers.ts";
@@ -74,7 +75,12 @@ export class A2AAgent {
     const attempts = new CallAttempts({ network, peer, timeoutMs, pollMs: this.#pollMs, log });
     const call = new DurableCall(attempts, peer.url, task, () => cancelAbandoned(session, [peer]));
     const hashed = digest({ ...inputs, url: peer.url, endpoint: peer.endpoint ?? null });
-    return fiber(`a2a:${hashed.slice(0, 12)}`, () => run(call));
+    const result: Pending<T> = fiber(`a2a:${hashed.slice(0, 12)}`, () => {
+      // The loser of a race would otherwise hold up the end of its turn until the call's timeout.
+      currentScope().beforeStash = () => void (demandFor(result).wanted || result.cancel());
+      return run(call);
+    });
+    return result;
   }
 }
 

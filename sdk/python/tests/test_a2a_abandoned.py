@@ -2,7 +2,7 @@
 
 import unittest
 
-from prism.a2a.abandoned import abandoned_calls, unrouted_calls
+from prism.a2a.abandoned import abandoned_calls
 
 
 def tasks(*steps, named=None):
@@ -28,12 +28,3 @@ class AbandonedCalls(unittest.TestCase):
         self.assertEqual(tasks(), [])
         self.assertEqual(tasks(("send", {"reply": completed})), [])
         self.assertEqual(tasks(("send", {"task": "t"}), ("wait", completed)), [])
-
-    def test_an_interrupted_call_without_its_first_step_is_counted(self):
-        steps = [
-            ("kept/a2a.connect", "COMPLETED"),
-            ("done/a2a.wait", "COMPLETED"),
-            ("kept/a2a.wait", "FAILED"),
-            ("dropped/a2a.wait", "FAILED"),
-        ]
-        self.assertEqual(unrouted_calls([{"name": name, "state": state} for name, state in steps]), 1)

@@ -5,7 +5,6 @@ import { once } from "node:events";
 import { type AddressInfo, createServer } from "node:net";
 import { type TestContext, test } from "node:test";
 
-import { unroutedCalls } from "../src/a2a/abandoned.ts";
 import { type PeerFailure, realNetwork } from "../src/a2a/network.ts";
 import * as prism from "../src/index.ts";
 import { StubNetwork } from "../src/testing/peers.ts";
@@ -192,10 +191,4 @@ test("only a failure to connect proves that an A2A request was not sent", async 
   assert.equal(await isUnsent(), false);
   await once(server.close(), "close");
   assert.equal(await isUnsent(), true);
-});
-
-test("an interrupted A2A call without its first step is counted", () => {
-  const completed = ["kept/a2a.connect", "done/a2a.wait"].map((name) => ({ name, state: "COMPLETED" as const }));
-  const interrupted = ["kept/a2a.wait", "dropped/a2a.wait"].map((name) => ({ name, state: "FAILED" as const }));
-  assert.equal(unroutedCalls([...completed, ...interrupted]), 1);
 });

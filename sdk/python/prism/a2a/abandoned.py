@@ -20,7 +20,6 @@ from .network import PeerNetwork
 from .peer import PeerAddress
 
 _RETRY_SECONDS = 0.5
-_AFTER_CONNECT = re.compile(r"a2a\.(send|unknown|wait)")
 # The journal has no credentials, so they come from the handles that the program has created.
 _known_peers: dict[object, PeerAddress] = {}
 
@@ -45,7 +44,7 @@ def abandoned_calls(steps: list[Json]) -> list[AbandonedCall]:
         result = step["result"] if isinstance(step.get("result"), dict) else {}
         if name.startswith("a2a.connect") and "peer" in result:
             routes[fiber] = result
-        elif _AFTER_CONNECT.match(name) and (route := routes.get(fiber)):
+        elif re.match(r"a2a\.(send|unknown|wait)", name) and (route := routes.get(fiber)):
             earlier = calls.pop(fiber, None)
             has_ended = not result.get("task") or result.get("state") == "completed"
             if not (step["state"] == "COMPLETED" and has_ended):
@@ -54,27 +53,12 @@ def abandoned_calls(steps: list[Json]) -> list[AbandonedCall]:
     return list(calls.values())
 
 
-def unrouted_calls(steps: list[Json]) -> int:
-    """Count the interrupted calls whose route is in a step that the turn's record has dropped."""
-    connected, interrupted = set(), set()
-    for step in steps:
-        fiber, _, name = step["name"].rpartition("/")
-        if name.startswith("a2a.connect"):
-            connected.add(fiber)
-        elif _AFTER_CONNECT.match(name) and step["state"] != "COMPLETED":
-            interrupted.add(fiber)
-    return len(interrupted - connected)
-
-
 def cancel_at_start(session: Session) -> None:
     """Cancel the calls of all known peers. The others wait for the next call to their peer."""
     cancel_abandoned(session, list(_known_peers.values()))
     for url in {call.route["peer"][0] for call in _remaining(session)}:
         advice = "create its A2AAgent outside the actor's methods, so that a new process can cancel the task"
         print(f"prism: {url} may still work on a call of the cancelled turn; {advice}", file=sys.stderr)
-    if count := unrouted_calls(session.started.get("cancelled_steps", [])):
-        problem = f"{count} A2A calls of the cancelled turn began before its last 50 steps"
-        print(f"prism: {problem}, so their tasks may still run; cancel them at their peers", file=sys.stderr)
 
 
 def cancel_abandoned(session: Session, peers: list[PeerAddress]) -> None:

@@ -15,7 +15,6 @@ import type { WireMessage } from "./protocol.ts";
 import { isObject, optionalText } from "./tasks.ts";
 
 const RETRY_MS = 500;
-const AFTER_CONNECT = /^a2a\.(send|unknown|wait)/;
 
 /** A call whose task may be unfinished. It has no `task` if its message is in doubt. */
 interface AbandonedCall {
@@ -31,35 +30,20 @@ export function notePeer(peer: PeerAddress): void {
   knownPeers.set(JSON.stringify([peer.url, peer.endpoint, peer.fingerprint("")]), peer);
 }
 
-function splitName({ name }: Pick<StepView, "name">): [fiber: string, name: string] {
-  const cut = name.lastIndexOf("/");
-  return [name.slice(0, cut), name.slice(cut + 1)];
-}
-
 /** Returns the unfinished calls among a turn's steps, which are in the order in which they ended. */
 function abandonedCalls(steps: StepView[]): AbandonedCall[] {
   const [routes, calls] = [new Map<string, CallRoute>(), new Map<string, AbandonedCall>()];
   for (const step of steps) {
-    const [fiber, name] = splitName(step);
+    const cut = step.name.lastIndexOf("/");
+    const [fiber, name] = [step.name.slice(0, cut), step.name.slice(cut + 1)];
     const [result, route] = [isObject(step.result) ? step.result : {}, routes.get(fiber)];
     if (name.startsWith("a2a.connect") && "peer" in result) routes.set(fiber, result as unknown as CallRoute);
-    if (!route || !AFTER_CONNECT.test(name)) continue;
+    if (!route || !/^a2a\.(send|unknown|wait)/.test(name)) continue;
     const task = optionalText(result.task);
     if (step.state === "COMPLETED" && (!task || result.state === "completed")) calls.delete(fiber);
     else calls.set(fiber, { route, task: task ?? calls.get(fiber)?.task ?? route.task });
   }
   return [...calls.values()];
-}
-
-/** Counts the interrupted calls whose route is in a step that the turn's record has dropped. */
-export function unroutedCalls(steps: Pick<StepView, "name" | "state">[]): number {
-  const [connected, interrupted] = [new Set<string>(), new Set<string>()];
-  for (const step of steps) {
-    const [fiber, name] = splitName(step);
-    if (name.startsWith("a2a.connect")) connected.add(fiber);
-    else if (AFTER_CONNECT.test(name) && step.state !== "COMPLETED") interrupted.add(fiber);
-  }
-  return interrupted.difference(connected).size;
 }
 
 /** Cancels the calls of all known peers. The others wait for the next call to their peer. */
@@ -69,9 +53,6 @@ export async function cancelAtStart(session: Session): Promise<void> {
   for (const url of new Set([...remaining(session)].map(({ route }) => route.peer.url))) {
     session.environment.log(`${url} may still work on a call of the cancelled turn; ${advice}`);
   }
-  const count = unroutedCalls(session.started.cancelled_steps ?? []);
-  const problem = `${count} A2A calls of the cancelled turn began before its last 50 steps`;
-  if (count > 0) session.environment.log(`${problem}, so their tasks may still run; cancel them at their peers`);
 }
 
 /** Cancels the calls to these peers. */

@@ -62,7 +62,7 @@ wire! {
         /// Names of the read-only methods that a run has declared.
         #[serde(default)]
         pub queries: Vec<String>,
-        /// The last 50 steps of the latest finished turn, if it was cancelled. The program can stop the outside work that they started.
+        /// The last 50 steps of the latest finished turn if it was cancelled, and up to 4 earlier ones of each interrupted fiber. The program can stop the outside work that they started.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         pub cancelled_steps: Vec<StepView>,
     }

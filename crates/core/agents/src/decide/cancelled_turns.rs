@@ -3,12 +3,14 @@
 //! A cancelled turn is a skipped turn whose work stops at once. Its program need not cooperate,
 //! because its process is replaced.
 
+use std::collections::BTreeMap;
 use std::ops::Bound;
 
-use prism_types::{AgentId, Reason};
+use prism_types::{AgentId, Reason, TimeMs};
 
 use super::journal::fiber_prefix;
 use super::{Draft, Result, reject};
+use crate::limits::{INTERRUPTED_FIBER_STEPS_KEPT, INTERRUPTED_FIBERS_KEPT, TURN_STEPS_KEPT};
 use crate::task_query::cancelled_error;
 use crate::{
     AgentPhase, AgentReason, MessageRecord, OpenTurn, Record, RecordKey, StepError, StepRecord,
@@ -19,6 +21,35 @@ use crate::{
 /// cancelled itself.
 pub(super) fn cancelled_turn_error() -> StepError {
     StepError::new(Reason::StepFailed, &cancelled_error().message)
+}
+
+/// Selects the steps for a turn's record, from all its steps in the order in which they finished.
+///
+/// The next process needs the steps that led up to each interrupted one, to stop their outside work.
+pub(super) fn kept_steps(mut steps: Vec<StepRecord>, cancelled: Option<TimeMs>) -> Vec<StepRecord> {
+    let mut last = steps.split_off(steps.len().saturating_sub(TURN_STEPS_KEPT));
+    let Some(cancelled) = cancelled else {
+        return last;
+    };
+    let fiber = |step: &StepRecord| step.name.rsplit_once('/').map_or("", |it| it.0).to_owned();
+    let all = steps.iter().chain(&last);
+    let interrupted = all.filter(|step| step.error.is_some() && step.finished >= Some(cancelled));
+    let mut missing = BTreeMap::new();
+    for step in interrupted.rev() {
+        if missing.len() < INTERRUPTED_FIBERS_KEPT {
+            missing.insert(fiber(step), INTERRUPTED_FIBER_STEPS_KEPT);
+        }
+    }
+    let mut kept = Vec::new();
+    for step in steps.into_iter().rev() {
+        if let Some(count) = missing.get_mut(&fiber(&step)).filter(|it| **it > 0) {
+            *count -= 1;
+            kept.push(step);
+        }
+    }
+    kept.reverse();
+    kept.append(&mut last);
+    kept
 }
 
 impl Draft<'_> {

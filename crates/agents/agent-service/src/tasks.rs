@@ -20,6 +20,8 @@ pub struct TaskSnapshot {
     pub task: AgentTask,
     /// The approvals that it waits for, oldest first.
     pub approvals: Vec<Arc<StepRecord>>,
+    /// The key of the task that needs input before this queued one can start.
+    pub behind: Option<u64>,
 }
 
 impl TaskSnapshot {
@@ -29,6 +31,10 @@ impl TaskSnapshot {
             approvals: match task.stage {
                 TaskStage::InputRequired => table.turn_approvals(agent),
                 _ => Vec::new(),
+            },
+            behind: match task.stage {
+                TaskStage::Queued => table.asking_task(agent),
+                _ => None,
             },
             agent: agent.clone(),
             task,
@@ -81,6 +87,7 @@ impl AgentService {
             result: None,
             error: None,
             approvals: Vec::new(),
+            behind: None,
             blocked: views::blocked(agent).filter(|_| !task.stage.is_finished()),
         };
         match self.load_task(snapshot, detail, &mut view).await {

@@ -102,7 +102,8 @@ async fn resume(client: &TaskClient, task: &str, message: &Message) -> RpcResult
     })
 }
 
-/// A blocked task ends the wait too, because an operator may take days to resume its agent.
+/// A blocked task ends the wait too, because an operator may take days to resume its agent. So does a
+/// task behind a question, which this caller may be the one to answer.
 async fn await_outcome(
     client: TaskClient,
     mut view: AgentTaskView,
@@ -111,6 +112,7 @@ async fn await_outcome(
     let start = Instant::now();
     while matches!(view.state, AgentTaskState::Queued | AgentTaskState::Working)
         && view.blocked.is_none()
+        && view.behind.is_none()
         && start.elapsed() < BLOCKING_MAX
     {
         let next = client.poll(&view.id).await;

@@ -79,7 +79,10 @@ fn explanation(view: &AgentTaskView) -> Option<Message> {
         (Some(error), _, _) => ("error", vec![Part::text(error_text(error))]),
         (_, Some(approval), _) => (approval.id.as_str(), question(approval)),
         (_, _, Some(blocked)) => ("blocked", vec![Part::text(blocked_text(blocked))]),
-        _ => return None,
+        _ => (
+            "behind",
+            vec![Part::text(behind_text(view.behind.as_ref()?))],
+        ),
     };
     Some(status_message(view, topic, parts))
 }
@@ -95,6 +98,12 @@ fn blocked_text(blocked: &AgentBlocked) -> String {
     let AgentBlocked { state, reason, .. } = blocked;
     format!(
         "The agent is {state} ({reason}). The task continues once an operator resumes the agent, so do not send it again."
+    )
+}
+
+fn behind_text(task: &str) -> String {
+    format!(
+        "This task starts after task {task}, which needs input. Answer with a message whose `taskId` is {task}, or cancel that task. Do not send this message again."
     )
 }
 

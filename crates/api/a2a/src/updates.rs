@@ -36,6 +36,8 @@ pub(crate) struct TaskUpdates {
     end: StreamEnd,
     /// The latest status that was queued.
     status: TaskStatus,
+    /// Whether the task is queued behind one that needs input.
+    is_behind: bool,
     draft: DraftText,
     feed: Option<FeedReader>,
     queue: VecDeque<StreamResponse>,
@@ -49,6 +51,7 @@ impl TaskUpdates {
             context_id: snapshot.context_id.clone(),
             end,
             status: snapshot.status.clone(),
+            is_behind: false,
             draft: DraftText::default(),
             feed: None,
             queue: VecDeque::from([StreamResponse::Task(snapshot)]),
@@ -64,7 +67,7 @@ impl TaskUpdates {
     }
 
     fn has_ended(&self) -> bool {
-        let is_interrupted = self.status.state == TaskState::InputRequired;
+        let is_interrupted = self.status.state == TaskState::InputRequired || self.is_behind;
         self.status.state.is_terminal()
             || is_interrupted && self.end == StreamEnd::FinishedOrInterrupted
     }
@@ -100,6 +103,7 @@ impl TaskUpdates {
         let Task {
             status, artifacts, ..
         } = a2a_task(view, TaskHistory::Omitted);
+        self.is_behind = view.behind.is_some();
         if status.state == self.status.state && status.message == self.status.message {
             return;
         }

@@ -3,7 +3,7 @@
 use prism_types::Reason;
 use serde_json::{Value, json};
 
-use crate::scripted_api::{ScriptedApi, message, ok, refusal, view};
+use crate::scripted_api::{ScriptedApi, hello, message, ok, refusal, type_card, view};
 
 pub fn waiting() -> Value {
     let approval = json!({"id": "a1", "prompt": "Refund 7?", "details": {"amount": 7}});
@@ -33,6 +33,11 @@ async fn only_an_explicit_answer_approves() {
     for (parts, approve, comment) in [
         (json!([{"text": " Yes! "}]), true, Value::Null),
         (json!([{"text": "deny"}]), false, Value::Null),
+        (
+            json!([{"text": "yes"}, {"data": [], "mediaType": "application/vnd.acme+json"}]),
+            true,
+            Value::Null,
+        ),
         (
             json!([{"text": "yes, but only half"}]),
             false,
@@ -91,4 +96,14 @@ async fn a_task_without_an_approval_takes_no_message() {
         .call("SendMessage", answer(json!([{"text": "more"}])))
         .await;
     assert_eq!(response["error"]["code"], -32004);
+}
+
+#[tokio::test]
+async fn a_send_behind_a_question_returns_and_names_that_task() {
+    let behind = view("QUEUED", json!({"behind": "t0"}));
+    let api = ScriptedApi::new([type_card(json!({})), view("QUEUED", json!({})), behind].map(ok));
+    let status = api.call("SendMessage", hello()).await["result"]["task"]["status"].take();
+    assert_eq!(status["state"], "TASK_STATE_SUBMITTED");
+    let text = status["message"]["parts"][0]["text"].as_str().unwrap();
+    assert!(text.contains("t0"), "{text}");
 }

@@ -192,3 +192,16 @@ async fn a_finished_task_has_no_subscription() {
     let response = api.call("SubscribeToTask", json!({"id": "t1"})).await;
     assert_eq!(response["error"]["code"], -32004);
 }
+
+#[tokio::test]
+async fn a_senders_stream_ends_behind_a_question() {
+    let behind = ("task", view("QUEUED", json!({"behind": "t0"})));
+    let api = ScriptedApi::new([
+        ok(type_card(json!({}))),
+        ok(view("QUEUED", json!({}))),
+        feed(&[behind]),
+    ]);
+    let events = api.stream("SendStreamingMessage", hello()).await;
+    let summaries = Vec::from_iter(events.iter().map(summary));
+    assert_eq!(summaries, ["task SUBMITTED", "SUBMITTED"]);
+}

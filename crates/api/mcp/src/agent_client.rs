@@ -112,7 +112,8 @@ impl<'a> AgentClient<'a> {
             let request = self.waiting(routes::AgentTaskGet.at(of).at(id), remaining());
             let task = request.call(self.call).await?;
             // The route returns at an approval, which the model cannot answer.
-            let awaits_person = task.state == AgentTaskState::InputRequired;
+            let awaits_person =
+                task.state == AgentTaskState::InputRequired || task.behind.is_some();
             if !awaits_person || task.blocked.is_some() || remaining().is_none() {
                 break task;
             }

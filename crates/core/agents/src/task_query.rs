@@ -101,6 +101,13 @@ impl AgentTable {
         pending
     }
 
+    /// The key of the task whose turn waits for an approval, and so holds up the queued tasks.
+    pub fn asking_task(&self, agent: &AgentRecord) -> Option<u64> {
+        self.turn_approvals(agent).first()?;
+        let (held, _) = self.held_messages(agent).find(|(it, _)| it.starts_turn)?;
+        Some(held.task?.key)
+    }
+
     /// The sub-agent that works for a wait of `parent`, and since when. An agent that waits for an
     /// approval or another agent is never cold.
     fn awaited_child(&self, parent: AgentId, wait: &StepWait) -> Option<(AgentId, TimeMs)> {

@@ -123,6 +123,8 @@ wire! {
         pub error: Option<StepError>,
         /// The pending approvals, oldest first.
         pub approvals: Vec<AgentTaskApproval>,
+        /// ID of the task in the same context that needs input before this queued task can start.
+        pub behind: Option<String>,
         /// Set while an unfinished task waits for an operator.
         pub blocked: Option<AgentBlocked>,
     }

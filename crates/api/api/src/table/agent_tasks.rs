@@ -47,7 +47,7 @@ declare_routes! {
         .query(&[
             WITHIN,
             param("wait", ParamKind::Duration(600), "Wait up to this long for the task to finish or to need an approval"),
-            param("until_blocked", ParamKind::Flag, "Also end the wait when the agent parks, pauses or fails"),
+            param("until_blocked", ParamKind::Flag, "Also end the wait when the agent parks, pauses or fails, or an earlier task needs input"),
         ]);
 
     /// Follow one of your tasks until it finishes: `task` events have its view, and `text` and `reset` events its streamed text

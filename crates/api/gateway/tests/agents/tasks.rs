@@ -163,6 +163,18 @@ async fn a_run_gets_the_steps_of_a_cancelled_turn_until_another_turn_ends() {
 }
 
 #[tokio::test]
+async fn a_wait_for_a_queued_task_ends_when_an_earlier_one_needs_input() {
+    let server = server().await;
+    let owner = served(&server).await;
+    let (first, second) = (owner.start_task("1").await, owner.start_task("2").await);
+    owner.take_task(&first, 1).await;
+    assert_eq!(owner.read_task(&second).await["behind"], Value::Null);
+    let wait = format!("{}?wait=60s&until_blocked=true", task_path(&second));
+    let (queued, ()) = tokio::join!(owner.get(&wait), owner.ask_in_task(&first, "pay"));
+    assert_eq!(queued.ok().json()["behind"], first["id"]);
+}
+
+#[tokio::test]
 async fn the_sender_of_a_cancelled_message_stops_waiting() {
     let server = server().await;
     let client = Client::started(&server).await;

@@ -45,6 +45,7 @@ impl FixedApi {
                 let state = self.task_states.lock().unwrap().pop();
                 Some(json!(AgentTaskView {
                     state: state.unwrap_or(AgentTaskState::Cancelled),
+                    behind: None,
                     blocked: None,
                     ..AgentTaskView::sample()
                 }))

@@ -72,7 +72,7 @@ fn streams_for(snapshot: &TaskSnapshot, step: &StepRecord) -> bool {
 
 /// The parts of a view whose change is an event.
 #[derive(PartialEq)]
-struct TaskStatus(TaskStage, Vec<Id>, Option<AgentBlocked>);
+struct TaskStatus(TaskStage, Vec<Id>, Option<u64>, Option<AgentBlocked>);
 
 struct TaskFollower {
     app: Arc<App>,
@@ -142,6 +142,7 @@ impl TaskFollower {
         let status = Some(TaskStatus(
             now.task.stage,
             approvals,
+            now.behind,
             views::blocked(&now.agent),
         ));
         if status != self.sent {

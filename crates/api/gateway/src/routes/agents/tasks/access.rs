@@ -134,6 +134,10 @@ impl TaskCaller {
     ) -> ApiResult<AgentTaskView> {
         let names = (address.id(), address.context.text());
         let mut view = app.agents().task_view(snapshot, names, detail).await?;
+        view.behind = snapshot.behind.map(|key| {
+            let context = address.context.clone();
+            TaskAddress { context, key }.id()
+        });
         // The explanation can quote a step's input or a crash.
         if let Some(blocked) = view.blocked.as_mut().filter(|_| self.is_outsider) {
             blocked.message = None;

@@ -97,8 +97,9 @@ pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Respo
         let until_blocked = request.query.flag("until_blocked");
         let has_settled = |s: &State| {
             caller.read(s, &task).is_none_or(|now| {
+                let is_blocked = now.behind.is_some() || views::blocked(&now.agent).is_some();
                 !matches!(now.task.stage, TaskStage::Queued | TaskStage::Working)
-                    || (until_blocked && views::blocked(&now.agent).is_some())
+                    || (until_blocked && is_blocked)
             })
         };
         watch::until(app, request, (snapshot.agent.id.0, limit), has_settled).await?;

@@ -18,6 +18,7 @@ struct FixedApi {
     /// The result of every call. Without one, the wait for it fails.
     result: Option<Value>,
     /// The states of a task, from the last read to the first. It is then cancelled.
+    /// A queued task is behind one that needs input.
     task_states: Mutex<Vec<AgentTaskState>>,
     changes: Mutex<Vec<ApiRequest>>,
     reads: Mutex<Vec<ApiRequest>>,
@@ -46,6 +47,7 @@ impl FixedApi {
                 Some(json!(AgentTaskView {
                     state: state.unwrap_or(AgentTaskState::Cancelled),
                     behind: None,
+                    behind: (state == Some(AgentTaskState::Queued)).then(|| "t0".to_owned()),
                     blocked: None,
                     ..AgentTaskView::sample()
                 }))
@@ -200,11 +202,11 @@ async fn only_the_wait_that_starts_a_call_is_short() {
 
 #[tokio::test]
 async fn a_caller_token_waits_through_an_approval() {
-    use AgentTaskState::{Completed, InputRequired};
+    use AgentTaskState::{Completed, InputRequired, Queued};
     for (wait_seconds, state) in [(45, "COMPLETED"), (0, "WAITING")] {
         let api = Arc::new(FixedApi {
             caller: Some("partner".to_owned()),
-            task_states: Mutex::new(vec![Completed, InputRequired]),
+            task_states: Mutex::new(vec![Completed, InputRequired, Queued]),
             ..FixedApi::default()
         });
         let arguments = json!({"agent": "chat/ada", "call_id": "c1", "wait_seconds": wait_seconds});

@@ -5,7 +5,7 @@ pub(crate) mod commands;
 pub(super) mod disk_limit;
 pub(super) mod lease;
 mod sandbox;
-pub(super) mod staging;
+pub(crate) mod staging;
 
 use std::path::Path;
 use std::sync::Arc;

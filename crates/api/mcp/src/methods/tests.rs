@@ -46,7 +46,6 @@ impl FixedApi {
                 let state = self.task_states.lock().unwrap().pop();
                 Some(json!(AgentTaskView {
                     state: state.unwrap_or(AgentTaskState::Cancelled),
-                    behind: None,
                     behind: (state == Some(AgentTaskState::Queued)).then(|| "t0".to_owned()),
                     blocked: None,
                     ..AgentTaskView::sample()

@@ -32,10 +32,18 @@ async def clone(source: str) -> None:
         await git("-C", str(PATH), "update-ref", BASE, "HEAD")
 
 
+async def submodules(commit: str) -> set[str]:
+    entries = (await git("-C", str(PATH), "ls-tree", "-rz", commit)).split(b"\0")
+    return {os.fsdecode(entry.partition(b"\t")[2]) for entry in entries if entry.startswith(b"160000 ")}
+
+
 async def stage_all(index: str) -> None:
     """Stage all files, including those of nested repositories, which project generators often create."""
     run = functools.partial(git, "-C", str(PATH), GIT_INDEX_FILE=index)
     await run("read-tree", "HEAD")
+    # A commit records a nested repository as a submodule, whose patch would have none of its files.
+    for path in await submodules("HEAD") - await submodules(BASE):
+        await run("update-index", "--force-remove", "--", path)
     empty = (await run("hash-object", "-w", os.devnull)).decode().strip()
     while True:
         untracked = (await run("ls-files", "-z", "--others", "--exclude-standard")).split(b"\0")

@@ -77,3 +77,11 @@ patch_of_any_files() {
     says '^[+]nested' cat changes.patch
     same "$(wc -c < project/notes.txt) $(ls -A project/app)" '10 file'
 }
+
+patch_of_committed_repository() {
+    ask 'git clone -q . app && git add --all && git commit -m App'
+    agent approve coding/ada; replies 'so far: 1'
+    agent call coding/ada diff | python3 -c 'import json, sys; sys.stdout.write(json.load(sys.stdin))' > changes.patch
+    git -C project apply ../changes.patch
+    cmp project/notes.txt project/app/notes.txt
+}

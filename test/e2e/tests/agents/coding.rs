@@ -38,3 +38,8 @@ fn a_fork_has_the_earlier_files_and_conversation() {
 fn the_patch_applies_after_a_commit_a_nested_repository_and_text_that_is_not_utf8() {
     run("patch_of_any_files");
 }
+
+#[test]
+fn the_patch_has_the_files_of_a_nested_repository_that_was_committed() {
+    run("patch_of_committed_repository");
+}

@@ -60,7 +60,7 @@ cold_type() {
 }
 
 keyed_file() {
-    start_server; write_python chat coder.py; agent deploy chat.yaml
+    start_server; write_python chat editor.py; agent deploy chat.yaml
     edits chat/notes one one; edits chat/note one one
     agent fork chat/notes --as chat/eve 2> warned; says '"notes" is still named after the key' cat warned
     agent fork chat/note --as chat/bob 2> warned; lacks 'named after' cat warned

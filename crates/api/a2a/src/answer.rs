@@ -6,7 +6,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::error::{RpcError, RpcResult};
-use crate::input::{content_parts, message_key};
+use crate::input::message_key;
 use crate::output::value_part;
 use crate::request::brief;
 
@@ -37,7 +37,7 @@ pub(crate) fn question(approval: &AgentTaskApproval) -> Vec<Part> {
 
 pub(crate) fn answer(message: &Message) -> RpcResult<AgentTaskAnswer> {
     let (mut texts, mut values) = (Vec::new(), Vec::new());
-    for part in content_parts(message, &[]) {
+    for part in &message.parts {
         match &part.content {
             PartContent::Text(text) => texts.push(text.as_str()),
             PartContent::Data(value) => values.push(value),

@@ -70,13 +70,12 @@ pub(crate) fn task_body(
     for part in &message.parts {
         check_file(part, &settings.files)?;
     }
-    let parts = content_parts(message, &settings.files);
-    let contents = Vec::from_iter(parts.iter().map(|part| &part.content));
-    let (form, body) = match (contents.as_slice(), joined_text(&parts)) {
+    let contents = Vec::from_iter(message.parts.iter().map(|part| &part.content));
+    let (form, body) = match (contents.as_slice(), joined_text(&message.parts)) {
         _ if settings.raw => (BodyForm::Raw, Json::of(message)),
         (_, Some(text)) => (BodyForm::Value, Json::of(&text)),
         ([PartContent::Data(data)], _) => (BodyForm::Value, Json::of(data)),
-        _ => (BodyForm::Parts, Json::of(&parts)),
+        _ => (BodyForm::Parts, Json::of(&message.parts)),
     };
     let skill = skill(request)?;
     Ok(AgentTaskBody {
@@ -88,30 +87,9 @@ pub(crate) fn task_body(
     })
 }
 
-/// Returns the parts without the data that a client adds for servers of its own product, such as its
-/// history. A message that has nothing else stays whole.
-pub(crate) fn content_parts<'a>(message: &'a Message, accepted: &[String]) -> Vec<&'a Part> {
-    let is_private = |part: &Part| {
-        let given = essence(part.media_type.as_deref().unwrap_or_default());
-        matches!(part.content, PartContent::Data(_))
-            && given.starts_with("application/vnd.")
-            && !is_accepted(&given, accepted)
-    };
-    let has_content = !message.parts.iter().all(is_private);
-    let parts = message.parts.iter();
-    Vec::from_iter(parts.filter(|part| !(has_content && is_private(part))))
-}
-
-fn is_accepted(media_type: &str, accepted: &[String]) -> bool {
-    let family = format!("{}/*", media_type.split('/').next().unwrap_or_default());
-    let patterns = [media_type, family.as_str(), "*/*"];
-    let mut essences = accepted.iter().map(|it| essence(it));
-    essences.any(|it| patterns.contains(&it.as_str()))
-}
-
 /// Returns the text of parts that are all text, one part per line.
-fn joined_text(parts: &[&Part]) -> Option<String> {
-    let texts: Option<Vec<&str>> = parts.iter().copied().map(Part::as_text).collect();
+fn joined_text(parts: &[Part]) -> Option<String> {
+    let texts: Option<Vec<&str>> = parts.iter().map(Part::as_text).collect();
     Some(texts?.join("\n"))
 }
 
@@ -137,7 +115,10 @@ fn check_file(part: &Part, accepted: &[String]) -> RpcResult<()> {
     }
     let given = part.media_type.as_deref().filter(|it| !it.is_empty());
     let given = essence(given.unwrap_or("application/octet-stream"));
-    if is_accepted(&given, accepted) {
+    let family = format!("{}/*", given.split('/').next().unwrap_or_default());
+    let patterns = [given.as_str(), family.as_str(), "*/*"];
+    let mut essences = accepted.iter().map(|it| essence(it));
+    if essences.any(|it| patterns.contains(&it.as_str())) {
         return Ok(());
     }
     let why = match accepted {

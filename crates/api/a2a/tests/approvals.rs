@@ -34,11 +34,6 @@ async fn only_an_explicit_answer_approves() {
         (json!([{"text": " Yes! "}]), true, Value::Null),
         (json!([{"text": "deny"}]), false, Value::Null),
         (
-            json!([{"text": "yes"}, {"data": [], "mediaType": "application/vnd.acme+json"}]),
-            true,
-            Value::Null,
-        ),
-        (
             json!([{"text": "yes, but only half"}]),
             false,
             json!("yes, but only half"),

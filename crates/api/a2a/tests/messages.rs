@@ -39,22 +39,6 @@ async fn parts_become_the_body() {
 }
 
 #[tokio::test]
-async fn a_vendors_data_is_left_out_unless_the_type_lists_it() {
-    let data = |media_type: &str| json!({"data": {"a": 1}, "mediaType": media_type});
-    let (text, vendor) = (json!({"text": "a"}), "application/vnd.acme.history+json");
-    let [private, public] = [vendor, "application/geo+json"].map(|it| json!([text, data(it)]));
-    for (files, parts, body) in [
-        (json!([]), private.clone(), json!("a")),
-        (json!([vendor]), private.clone(), private),
-        (json!([]), public.clone(), public),
-        (json!([]), json!([data(vendor)]), json!({"a": 1})),
-    ] {
-        let request = created(json!({"files": files}), message(parts, json!({}))).await;
-        assert_eq!(request["body"], body);
-    }
-}
-
-#[tokio::test]
 async fn a_raw_program_gets_the_whole_message() {
     let params = message(
         json!([{"text": "a"}]),

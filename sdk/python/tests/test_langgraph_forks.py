@@ -47,7 +47,18 @@ def remember(text: str) -> list[object]:
     return [memories, namespaces, STORE.get(("users",), user).value["count"]]
 
 
+@prism.step
+def put_item(number: str) -> None:
+    STORE.put(("items",), number, {})
+
+
 class Forks(Case):
+    def test_a_numbered_item_is_not_taken_for_the_forks_key(self):
+        agent = self.runner.start(actor(put_item), type="chat", key="1")
+        agent.call("chat", "1")
+        with self.assertRaisesRegex(prism.PrismError, "not a number"):
+            agent.fork("chat/2").call("chat", "2")
+
     def test_memories_under_the_key_continue_in_forks_of_forks(self):
         agent = self.runner.start(actor(remember), type="chat", key="ada")
         agent.call("chat", "a")

@@ -8,6 +8,7 @@ from langgraph.store.base import GetOp, Item, ListNamespacesOp, Op, PutOp, Resul
 
 from ..agents.directory import connect
 from ..agents.session import Session
+from ..errors import UsageError
 from .langgraph_forks import FileOwners
 
 
@@ -26,6 +27,7 @@ class StoreFile:
         self._store = SqliteStore(connection, index=index)
         self._store.setup()
         self._owners = FileOwners(connection, session, self._has_label)
+        self._has_numeric_key = session.environ.get("PRISM_AGENT_KEY", "").isdigit()
         if self._owners.is_new:
             self._owners.claim()
 
@@ -50,7 +52,14 @@ class StoreFile:
             return found
 
         if isinstance(op, (GetOp, PutOp)):
-            return op._replace(namespace=stored(*op.namespace), key=stored(op.key)[0])
+            (key,) = stored(op.key)
+            # Items are often numbered, so a guess could overwrite another item.
+            if key != op.key and self._has_numeric_key:
+                raise UsageError(
+                    f"cannot tell whether the item {op.key!r} is named after this fork's key, and so means "
+                    f"the original's item {key!r}; give the fork a key that is not a number"
+                )
+            return op._replace(namespace=stored(*op.namespace), key=key)
         if isinstance(op, ListNamespacesOp):
             conditions = tuple(it._replace(path=stored(*it.path)) for it in op.match_conditions or ())
             return op._replace(match_conditions=conditions)

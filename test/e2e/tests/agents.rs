@@ -2,9 +2,9 @@
 //!
 //! The scripts in `agents/shell` are read at run time, so editing one needs no rebuild.
 
-mod forks;
 mod a2a_calls;
 mod coding;
+mod forks;
 mod python;
 mod replay;
 mod sdks;

@@ -145,7 +145,10 @@ async fn a_diverged_step_is_held_until_it_is_accepted() {
         .await
         .ok();
     let start = client.post("agents/a/start", "").await.ok().json();
-    assert_eq!(start["features"], json!(["replay", "queries", "turns", "forks"]));
+    assert_eq!(
+        start["features"],
+        json!(["replay", "queries", "turns", "forks"])
+    );
     let operator = async {
         let agent = client.get("agents/a?wait=25s").await.ok().json();
         assert_eq!(agent["divergence"]["recorded"]["preview"], "brief");

@@ -40,10 +40,14 @@ pub fn run(session: &Session<'_>) -> Result<Outcome> {
         (false, _) => &[RunAs::Caller],
     };
     let mut outcome = Outcome::empty();
-    for run_as in run_as {
-        for page in &documents {
-            let needs =
-                Needs::from_comment(&page.text, "<!-- needs:").context(page.path.clone())?;
+    for page in &documents {
+        let needs = Needs::from_comment(&page.text, "<!-- needs:").context(page.path.clone())?;
+        // Tools are probed as the caller, and some hosts let only root open /dev/net/tun.
+        let accounts = match needs.contains("tun") {
+            true => &[RunAs::Caller],
+            false => run_as,
+        };
+        for run_as in accounts {
             let run = |view: &_| run_page(session, page, run_as.uid(), view);
             outcome = outcome.and(session.with_tools(&page.path, 1, &needs, run)?);
         }

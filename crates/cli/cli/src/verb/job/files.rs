@@ -1,16 +1,12 @@
 //! `job files` and `sweep files`: list or download the output files of tasks.
 
-use std::fs::{self, File};
-use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-use prism_api::{ApiRequest, JobView, OutputFile, TaskFiles, routes};
-use prism_objects::sha256_of;
+use prism_api::{ApiRequest, OutputFile, TaskFiles, routes};
 
+use super::download::{ExistingFiles, fetch_all};
 use crate::exit::{CliResult, Exit, Failure};
 use crate::output::{CliOutput, Column, Table, human};
-use crate::project::Progress;
 use crate::server::Server;
 
 /// Marker file in a download directory. It excludes the directory from project uploads.
@@ -74,12 +70,13 @@ pub fn file_request(id: &str, task: u32, file: &OutputFile) -> ApiRequest<()> {
 /// # Errors
 /// Fails on a server or disk error, or if no files match.
 pub async fn run(args: &FilesArgs, server: &Server, out: &CliOutput) -> CliResult {
-    deliver(args, NoFiles::Fails, server, out).await
+    deliver(args, NoFiles::Fails, ExistingFiles::Replace, server, out).await
 }
 
 async fn deliver(
     args: &FilesArgs,
     no_files: NoFiles,
+    existing: ExistingFiles,
     server: &Server,
     out: &CliOutput,
 ) -> CliResult {
@@ -137,7 +134,7 @@ async fn deliver(
     let Some(dir) = &args.dir else {
         return show(&files, out).map(|()| exit);
     };
-    fetch_all(server, (&job, task), &files, dir, out)
+    fetch_all(server, (&job, task), &files, (dir, existing), out)
         .await
         .map(|()| exit)
 }
@@ -173,124 +170,6 @@ fn show(files: &[(u32, &OutputFile)], out: &CliOutput) -> Result<(), Failure> {
         &serde_json::json!({"items": Vec::from_iter(items), "next": null}),
         || table,
     )
-}
-
-async fn fetch_all(
-    server: &Server,
-    (job, task): (&JobView, Option<u32>),
-    files: &[(u32, &OutputFile)],
-    dir: &Path,
-    out: &CliOutput,
-) -> Result<(), Failure> {
-    let id = job.id.to_string();
-    if prism_fs::entries(dir).next().is_none() {
-        fs::create_dir_all(dir)
-            .and_then(|()| fs::write(dir.join(MARKER_FILE), ""))
-            .map_err(write_error(dir))?;
-    }
-    let mut downloaded = std::collections::BTreeSet::from([dir.join(MARKER_FILE)]);
-    let (mut done, total, mut progress) = (
-        0,
-        files.iter().map(|(_, file)| file.size).sum(),
-        Progress::new(),
-    );
-    for (index, file) in files {
-        let task_dir = if task.is_some() || job.counts.total == 1 {
-            dir.to_owned()
-        } else {
-            dir.join(index.to_string())
-        };
-        fetch(
-            server,
-            file_request(&id, *index, file),
-            file,
-            &task_dir,
-            |received| progress.report("fetching", done + received, total),
-        )
-        .await?;
-        done += file.size;
-        downloaded.insert(task_dir.join(&file.path));
-    }
-    let mut existing = ignore::WalkBuilder::new(dir)
-        .standard_filters(false)
-        .build()
-        .flatten()
-        .map(ignore::DirEntry::into_path);
-    if dir.join(MARKER_FILE).exists()
-        && let Some(old) = existing.find(|path| path.is_file() && !downloaded.contains(path))
-    {
-        out.note(&format!(
-            "the directory also contains files that are not from this download, such as {}",
-            old.display()
-        ));
-    }
-    let task_suffix = task.map_or(String::new(), |task| format!(" of task {task}"));
-    out.note(&format!(
-        "{}{task_suffix} ({}) in {}",
-        human::plural(files.len() as u64, "file"),
-        human::size(total),
-        dir.display()
-    ));
-    Ok(())
-}
-
-fn write_error(path: &Path) -> impl Fn(io::Error) -> Failure {
-    move |e| {
-        Failure::failed(
-            prism_types::Fault::Output,
-            format!("cannot write {}: {e}", path.display()),
-        )
-    }
-}
-
-/// Downloads to a partial file and renames it once its digest is verified. An interrupted download
-/// resumes from that file.
-async fn fetch(
-    server: &Server,
-    mut request: ApiRequest<()>,
-    file: &OutputFile,
-    task_dir: &Path,
-    mut on_progress: impl FnMut(u64),
-) -> Result<(), Failure> {
-    let (path, has_digest) = (task_dir.join(&file.path), |path: &Path| {
-        File::open(path)
-            .and_then(sha256_of)
-            .is_ok_and(|(found, _)| found == file.sha256)
-    });
-    let failed = write_error(&path);
-    if !prism_spec::is_beneath(&file.path) || !prism_spec::is_digest(&file.sha256) {
-        return Err(failed(io::ErrorKind::InvalidFilename.into()));
-    }
-    if has_digest(&path) {
-        return Ok(());
-    }
-    let partial = path.with_file_name(format!(".{}.part", file.sha256));
-    fs::create_dir_all(path.parent().unwrap_or(task_dir)).map_err(&failed)?;
-    let mut writer = File::options()
-        .append(true)
-        .create(true)
-        .mode(if file.executable { 0o777 } else { 0o666 })
-        .open(&partial)
-        .map_err(&failed)?;
-    let mut received = writer.metadata().map_err(&failed)?.len();
-    if received < file.size {
-        if received > 0 {
-            request = request.header("range", format!("bytes={received}-"));
-        }
-        let mut stream = server.client().stream(request).await?;
-        while let Some(data) = stream.next().await? {
-            writer.write_all(&data).map_err(&failed)?;
-            received += data.len() as u64;
-            on_progress(received);
-        }
-    }
-    if !has_digest(&partial) {
-        fs::remove_file(partial).map_err(&failed)?;
-        return Err(failed(io::Error::other(
-            "the downloaded file's digest does not match the task's output",
-        )));
-    }
-    fs::rename(partial, &path).map_err(failed)
 }
 
 /// After `prismctl run`, downloads the outputs of the best beam, or of all tasks, into a directory for that run.
@@ -330,7 +209,14 @@ pub async fn download_run_outputs(
             best: false,
         };
         // The aggregate step may have no outputs.
-        if let Err(e) = run(&aggregate_args, server, out).await
+        if let Err(e) = deliver(
+            &aggregate_args,
+            NoFiles::Fails,
+            ExistingFiles::Keep,
+            server,
+            out,
+        )
+        .await
             && e.reason() != Some(prism_types::Reason::NotFound)
         {
             if e.reason().is_none() {
@@ -345,7 +231,7 @@ pub async fn download_run_outputs(
         task: None,
         best,
     };
-    match deliver(&args, no_files, server, out).await {
+    match deliver(&args, no_files, ExistingFiles::Keep, server, out).await {
         Ok(Exit::Ok) => return Ok(exit),
         Ok(_) => {}
         // The server did not refuse, so repeating the run can still fetch the files.

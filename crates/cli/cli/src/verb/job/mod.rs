@@ -2,6 +2,7 @@
 
 pub mod after;
 mod cancel;
+mod download;
 pub mod files;
 mod image_digest;
 pub mod local_runs;

@@ -61,6 +61,38 @@ fn a_fixed_stage_is_the_only_one_that_runs_again() {
 }
 
 #[test]
+fn a_cached_run_keeps_every_edit_to_its_downloaded_files() {
+    let env = TestEnv::new();
+    let text =
+        "pipeline: p\nstages: [{job: a, command: echo result > report, outputs: [report]}]\n";
+    let file = env.write("pipeline.yaml", text);
+    let run = env.ctl(&["run", &file, "-o", "json"]).expect(0).json();
+    let job = run["stages"][0]["job"].as_str().expect("it ran");
+    let report = format!("prism-outputs/a-{job}/report");
+    for edit in ["first", "second"] {
+        env.write(&report, edit);
+        assert_contains!(env.ctl(&["run", &file]).expect(0).stderr, "report.old");
+    }
+    let read = |suffix| std::fs::read_to_string(env.work().join(format!("{report}{suffix}")));
+    let found = ["", ".old", ".old.2"].map(|suffix| read(suffix).expect("it exists"));
+    assert_eq!(found, ["result\n", "first", "second"]);
+}
+
+#[test]
+fn a_stage_of_different_programs_fails_without_its_output() {
+    let env = TestEnv::new();
+    for stage in [
+        "job: a, tasks: [{command: 'true'}, {command: ls}]",
+        "sweep: a, space: {x: [1]}, command: 'echo {x}', aggregate: {command: ls}",
+    ] {
+        let text = format!("pipeline: p\nstages: [{{{stage}, outputs: [model]}}]\n");
+        let failed = env.ctl(&["run", &env.write("pipeline.yaml", text), "-o", "json"]);
+        assert_contains!(failed.stderr, "did not write model");
+        assert_eq!(states(&failed.json()), ["FAILED"]);
+    }
+}
+
+#[test]
 fn a_job_that_reads_a_separate_run_is_refused() {
     let env = TestEnv::new();
     let text = "job: fit\ncommand: [ls]\ninputs: [{job: prepare, at: data}]\n";

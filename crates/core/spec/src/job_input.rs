@@ -138,17 +138,6 @@ impl JobSpec {
         self.after.iter().chain(producers).map(String::as_str)
     }
 
-    /// Whether a task fails unless it writes every entry of `outputs`. A stage's results are cached
-    /// and passed on unattended, so a note would go unread. Different programs may write different files.
-    pub fn must_write_outputs(&self) -> bool {
-        let is_uniform = match &self.work {
-            Work::Array { .. } | Work::Map { .. } => true,
-            Work::List { tasks } => tasks.len() == 1,
-            Work::Sweep(sweep) => sweep.aggregate.is_none() && sweep.runners.len() == 1,
-        };
-        is_uniform && self.is_stage()
-    }
-
     /// Whether the job is a stage of a pipeline.
     pub fn is_stage(&self) -> bool {
         self.labels.contains_key(crate::PIPELINE_LABEL)

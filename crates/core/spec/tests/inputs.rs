@@ -95,18 +95,3 @@ fn an_input_can_neither_hide_an_upload_nor_contain_an_output() {
         }
     }
 }
-
-#[test]
-fn the_trials_of_a_stage_must_write_their_outputs_unless_another_program_may() {
-    let must_write = |field: &str, value: Value| {
-        let mut body = json!({"sweep": "s", "command": ["x"], "outputs": ["model"]});
-        body[field] = value;
-        let mut spec = parse_wire(WireKind::Sweep, body.to_string()).unwrap().spec;
-        assert!(!spec.must_write_outputs());
-        spec.labels
-            .insert(prism_spec::PIPELINE_LABEL.to_owned(), "p".to_owned());
-        spec.must_write_outputs()
-    };
-    assert!(must_write("space", json!({"x": [1, 2]})));
-    assert!(!must_write("aggregate", json!({"command": ["y"]})));
-}

@@ -37,7 +37,8 @@ struct OutputRule {
     outputs: Outputs,
     aggregate: Option<u32>,
     bytes_max: u64,
-    /// Whether a task fails unless it writes every entry of `outputs`.
+    /// Whether a task fails unless it writes every entry of `outputs`. A stage's results are cached
+    /// and passed on unattended, so a note would go unread.
     #[serde(default)]
     is_required: bool,
     #[serde(default)]
@@ -70,7 +71,7 @@ pub(crate) fn save_rule(
             .disk
             .max(prism_runtime::Scratch::DEFAULT_DISK)
             .0,
-        is_required: spec.must_write_outputs(),
+        is_required: spec.is_stage(),
         inputs,
         layers: layers.map(|layer| layer.join("work")).collect(),
     };
@@ -143,7 +144,9 @@ fn report_missing(rule: &OutputRule, missing: &[String], report: &mut RunReport)
     }
     let text = format!("the task did not write {}", missing.join(", "));
     if rule.is_required && missing.iter().any(|it| rule.outputs.paths.contains(it)) {
-        let why = format!("{text}; a stage must write every entry of its `outputs`");
+        let why = format!(
+            "{text}; each task of a stage must write every entry of `outputs`, so list a directory if their files differ"
+        );
         report.fail_late(LateFailure::Unsaved, &why);
     } else {
         let note = format!("{}{text}", MessageMarker::OutputFiles);

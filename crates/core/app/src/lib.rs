@@ -5,8 +5,11 @@
 
 mod addon;
 mod build;
+mod edit;
 mod exposure;
+mod identity;
 mod login;
+mod patch;
 mod private_files;
 mod process;
 mod sources;
@@ -15,10 +18,14 @@ mod volumes;
 
 pub use addon::{Addon, AddonKind, addons};
 pub use build::{BuildSettings, WEB_PORTS, release_of, source_digest};
+pub use edit::RouteAddress;
+pub use identity::{default_name, origin_of};
 pub use login::check_login_request;
+pub use patch::{SettingsPatch, parse_port, parse_volume_path};
 pub use private_files::{holds_credentials, is_example};
 pub use sources::SourcedSettings;
 pub use translate::{AppDefinition, sets_variable};
+pub use volumes::mount_path;
 
 use prism_spec::{SpecError, TextPosition};
 use serde_json::Value;

@@ -1,13 +1,12 @@
 //! Deploys an app from a directory or repository, or changes only its settings.
 
 use prism_api::{AppBody, GitRepository, WorkloadView};
-use prism_app::{AppDefinition, BuildSettings};
+use prism_app::{AppDefinition, BuildSettings, SettingsPatch};
 use prism_spec::AppSettings;
 use prism_types::Name;
 
 use super::DeployArgs;
 use super::change::{AppUpdate, check_support, version_for};
-use super::flags::SettingsPatch;
 use super::source::SourceBuild;
 use super::target::{DeployTarget, repository_url};
 use crate::exit::{CliResult, Exit, Failure};
@@ -17,8 +16,8 @@ use crate::verb::{model, workload};
 
 fn patch(current: &AppSettings, args: &DeployArgs) -> Result<AppSettings, Failure> {
     let mut patch = SettingsPatch::new(current);
-    patch.add_settings(&args.settings)?;
-    patch.add_build_options(&args.build);
+    args.settings.add_to(&mut patch)?;
+    args.build.add_to(&mut patch);
     Ok(patch.finish())
 }
 

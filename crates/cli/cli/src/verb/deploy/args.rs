@@ -4,8 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use clap::builder::PossibleValuesParser;
-use prism_app::AddonKind;
-use prism_spec::VolumePath;
+use prism_app::{AddonKind, parse_port, parse_volume_path};
 use prism_types::{Bytes, MilliCpu, Millis, Name, PublishedPort, parse_duration};
 use serde_json::Value;
 
@@ -66,7 +65,7 @@ pub(super) struct SettingArgs {
     #[arg(long)]
     pub(super) command: Option<String>,
     /// Port that the program listens on, also passed as PORT, or `none` [default: EXPOSE, or 8000]
-    #[arg(long, value_parser = port)]
+    #[arg(long, value_parser = parse_port)]
     pub(super) port: Option<Value>,
     /// Port on the nodes; 0 allocates one [default: 0 for a server on loopback, otherwise 0.0.0.0:0]
     #[arg(long, value_name = "[ADDRESS:]PORT", value_parser = node_address)]
@@ -83,7 +82,7 @@ pub(super) struct SettingArgs {
     #[arg(long, value_name = "NAME")]
     pub(super) secret: Vec<String>,
     /// Keep this directory, or this file if its name has an extension, in a managed volume; may be repeated
-    #[arg(long, value_name = "PATH", value_parser = absolute_path)]
+    #[arg(long, value_name = "PATH", value_parser = parse_volume_path)]
     pub(super) volume: Vec<String>,
     /// Add `postgres` or `redis`, and pass its URL as DATABASE_URL or REDIS_URL; IMAGE can be `host`; may be repeated
     #[arg(long, value_name = "SERVER[=IMAGE]", value_parser = addon)]
@@ -160,25 +159,10 @@ fn builders() -> PossibleValuesParser {
     )
 }
 
-fn port(text: &str) -> Result<Value, &'static str> {
-    match text.parse::<u16>() {
-        Ok(port @ 1..) => Ok(port.into()),
-        _ if text == "none" => Ok(text.into()),
-        _ => Err("expected a port from 1 to 65535, or none"),
-    }
-}
-
 fn health_path(text: &str) -> Result<String, &'static str> {
     match text.starts_with('/') || text == "none" {
         true => Ok(text.to_owned()),
         false => Err("expected a URL path such as /healthz, or none"),
-    }
-}
-
-fn absolute_path(text: &str) -> Result<String, &'static str> {
-    match text.starts_with('/') && !VolumePath::parse(text).at.contains(':') {
-        true => Ok(text.to_owned()),
-        false => Err("expected one path that starts with /"),
     }
 }
 

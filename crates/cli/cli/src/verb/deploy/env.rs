@@ -2,13 +2,13 @@
 
 use clap::{Args, Subcommand};
 use prism_api::{AppBody, AppView, routes};
+use prism_app::SettingsPatch;
 use prism_spec::AppSettings;
 use prism_types::{Millis, Name, Reason, parse_duration};
 use serde_json::{Value, json};
 
 use super::args::VariableArgs;
 use super::change::{AppUpdate, version_for};
-use super::flags::SettingsPatch;
 use crate::exit::{CliResult, Exit, Failure};
 use crate::impact::DataLossArgs;
 use crate::output::{CliOutput, Column, Format, Table};
@@ -100,7 +100,7 @@ pub async fn run(command: EnvCommand, server: &Server, out: &CliOutput) -> CliRe
     };
     let (settings, view) = find(&args.app, server).await?;
     let mut patch = SettingsPatch::new(&settings);
-    patch.add_variables(&flags)?;
+    flags.add_to(&mut patch)?;
     let mut body = AppBody {
         settings: Some(patch.finish().to_value()),
         ..AppBody::default()

@@ -3,12 +3,11 @@
 use std::path::Path;
 
 use prism_api::{AppView, routes};
-use prism_app::SourcedSettings;
+use prism_app::{SourcedSettings, default_name, origin_of};
 use prism_project_source::{GitUrl, split_reference};
 use prism_spec::{AppFile, AppSettings, SpecError, locate_field, parse_workload_draft};
 use prism_types::{Fault, Name, Reason};
 use serde_json::Value;
-use sha2::{Digest, Sha256};
 
 use super::DeployArgs;
 use crate::exit::Failure;
@@ -70,14 +69,6 @@ pub(super) struct DeployTarget {
     pub(super) current: Option<AppView>,
 }
 
-fn name_from(text: &str) -> Name {
-    prism_stack::stack_name(
-        text.to_lowercase()
-            .replace(['_', '.', ' '], "-")
-            .trim_matches('-'),
-    )
-}
-
 /// The server has another working directory, so a local repository needs its absolute path.
 pub(super) fn repository_url(source: &str) -> (String, Option<String>) {
     let (written, reference) = split_reference(source);
@@ -96,7 +87,7 @@ impl DeployTarget {
             Some(source) => {
                 let url = GitUrl::parse(&repository_url(source).0)?;
                 (
-                    name_from(url.repository_name()),
+                    default_name(url.repository_name()),
                     url.to_string().into_bytes(),
                     None,
                 )
@@ -110,7 +101,7 @@ impl DeployTarget {
                     .dir
                     .canonicalize()
                     .map_err(|e| super::unusable_directory(&args.dir, &e))?;
-                let name = name_from(&root.file_name().unwrap_or_default().to_string_lossy());
+                let name = default_name(&root.file_name().unwrap_or_default().to_string_lossy());
                 (
                     name,
                     root.into_os_string().into_encoded_bytes(),
@@ -129,7 +120,7 @@ impl DeployTarget {
         Ok(Self {
             is_inferred: stated.is_none(),
             name: stated.unwrap_or(inferred),
-            origin: hex::encode(&Sha256::digest(source)[..8]),
+            origin: origin_of(&source),
             file,
             needs_app,
             current: None,
@@ -142,7 +133,7 @@ impl DeployTarget {
             .file
             .as_ref()
             .and_then(|it| it.content.namespace.clone());
-        let mut namespace = stated.unwrap_or_else(|| name_from("default"));
+        let mut namespace = stated.unwrap_or_else(|| default_name("default"));
         select_namespace(&mut namespace, server).await?;
         Ok(server.in_namespace(&namespace))
     }

@@ -5,10 +5,9 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use prism_api::{GitRepository, StackBody};
-use prism_compose::{ComposeProject, LoadOptions, ProjectFiles};
+use prism_compose::{EnvVariables, LoadOptions, ProjectFiles, env_file_text};
 use prism_project_source::{DiskFiles, GitCheckout, GitRequest, GitUrl, split_reference};
 use prism_types::clean_path;
-use serde_json::json;
 
 use super::args::ProjectArgs;
 use super::local_work::cancel_flag;
@@ -110,23 +109,9 @@ impl GitProject {
     }
 }
 
-/// Writes an env file that parses to exactly these values.
-pub(super) fn env_file_text(variables: &Variables) -> String {
-    let mut text = String::new();
-    for (name, value) in variables {
-        let value = value
-            .replace('\\', "\\\\")
-            .replace('"', "\\\"")
-            .replace('\r', "\\r")
-            .replace('$', "$$");
-        text += &format!("{name}=\"{value}\"\n");
-    }
-    text
-}
-
 /// Parses env files by Compose's rules.
 pub(super) fn read_env_files(paths: &[String], shell: &Variables) -> Result<Variables, Failure> {
-    load_env_files(paths, shell).map(|project| variables_of(&project))
+    Ok(load_env_files(paths, shell)?.variables)
 }
 
 /// Like [`read_env_files`], but refuses a `$NAME` that the files do not set, which would become empty.
@@ -139,40 +124,19 @@ pub(crate) fn read_variables(paths: &[String]) -> Result<Variables, Failure> {
             "the env file {missing} does not exist"
         )));
     }
-    let project = load_env_files(paths, &Variables::new())?;
-    match project.warnings.first() {
+    let read = load_env_files(paths, &Variables::new())?;
+    match read.warnings.first() {
         Some(warning) => Err(Failure::invalid(warning.to_string())
             .next("put a value that contains $ in single quotes")),
-        None => Ok(variables_of(&project)),
+        None => Ok(read.variables),
     }
 }
 
-/// Loads the files as the `env_file` of a one-service project.
-fn load_env_files(paths: &[String], shell: &Variables) -> Result<ComposeProject, Failure> {
-    const WRAPPER: &str = "--env-file";
+fn load_env_files(paths: &[String], shell: &Variables) -> Result<EnvVariables, Failure> {
     let (mut disk, mut files) = (DiskFiles::new("."), BTreeMap::new());
     for path in paths.iter().map(|path| clean_path(path)) {
         let content = disk.read(&path).map_err(Failure::file)?;
         files.extend(content.map(|content| (path, content)));
     }
-    let escaped: Vec<_> = paths.iter().map(|path| path.replace('$', "$$")).collect();
-    let wrapper = json!({"services": {"env": {"image": "none", "env_file": escaped}}});
-    files.insert(WRAPPER.to_owned(), format!("{wrapper:#}").into_bytes());
-    let mut options = LoadOptions {
-        files: vec![WRAPPER.to_owned()],
-        default_name: "env".to_owned(),
-        env: shell.clone(),
-        ..LoadOptions::default()
-    };
-    options.env.remove("COMPOSE_ENV_FILES");
-    Ok(prism_compose::load(&options, &mut files)?)
-}
-
-fn variables_of(project: &ComposeProject) -> Variables {
-    let entries = project
-        .services()
-        .flat_map(|(_, service)| service.entries_of("environment"));
-    entries
-        .filter_map(|(name, value)| Some((name.to_owned(), value.to_text()?)))
-        .collect()
+    Ok(EnvVariables::load(paths, files, shell)?)
 }

@@ -251,7 +251,7 @@ fn a_failed_dependency_is_reported_instead_of_its_dependent() {
 fn local_variables_are_sent_without_changing_their_values() {
     let values =
         std::collections::BTreeMap::from([("A".to_owned(), " $b \\$ \"'\r\n #\\".to_owned())]);
-    let root = directory(&[("sent.env", git::env_file_text(&values).as_str())]);
+    let root = directory(&[("sent.env", prism_compose::env_file_text(&values).as_str())]);
     let paths = [root.path().join("sent.env").display().to_string()];
     assert_eq!(
         git::read_env_files(&paths, &Default::default()).unwrap(),

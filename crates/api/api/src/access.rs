@@ -201,6 +201,9 @@ wire! {
         /// Set if the cluster built the image.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub built: Option<BuiltImageView>,
+        /// Work that keeps the image from being removed. Set only when a caller who may remove it gets this one image.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub used_by: Option<String>,
     }
 
     /// An image that the cluster built.
@@ -215,6 +218,12 @@ wire! {
         pub host_base: bool,
         /// When it was first built.
         pub created: TimeMs,
+        /// All names of this version. Not set in lists.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub names: Option<Vec<String>>,
+        /// Work that keeps the last name from being removed. Set only when a caller who may remove it gets this one image.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub used_by: Option<String>,
     }
 
     /// Request to load an image from uploaded files.

@@ -86,6 +86,30 @@ wire! {
         pub processes: Option<BTreeMap<String, String>>,
     }
 
+    /// A deploy from Git that the leader finishes without a waiting client.
+    pub struct AppDeployView {
+        /// Name of the app.
+        pub name: String,
+        /// Owning namespace.
+        pub namespace: String,
+        /// Current state. `COMPLETED` means that the change is stored and its rollout has begun.
+        pub status: crate::OperationStatus,
+        /// URL of the repository, without credentials.
+        pub url: String,
+        /// The requested branch, tag or commit.
+        pub reference: Option<String>,
+        /// The request's patch of the settings. `null` for viewers, because it contains the environment.
+        pub settings: Option<Value>,
+        /// The app's latest build, if one has started since the request.
+        pub build: Option<prism_types::Id>,
+        /// Why the deploy failed.
+        pub message: Option<String>,
+        /// Consequences that the caller may not expect.
+        pub warnings: Vec<String>,
+        /// Time of the request.
+        pub created: TimeMs,
+    }
+
     /// Result of a change to an app.
     pub struct AppApplied {
         /// The paths of the settings that changed. Empty if the idempotency key was repeated.

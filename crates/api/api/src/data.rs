@@ -73,6 +73,12 @@ wire! {
         /// Why the latest refresh from Vault failed. The last value stays in use.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub error: Option<String>,
+        /// Work that needs the secret whenever it starts, such as `workload shop`. Only with `users=true`.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub users: Option<Vec<String>>,
+        /// Whether a workload or agent keeps the secret from being deleted. Only with `users=true`.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub in_use: Option<bool>,
     }
 
     /// Request to copy a secret from Vault's KV store.

@@ -66,7 +66,7 @@ pub use access::{
     HealthView, ImageImport, ImageLoad, ImageView, RECENT_TROUBLE, RemovedEvents, Role,
     TokenCreate, TokenCreated, TokenView, without_secret,
 };
-pub use app::{AppApplied, AppBody, AppReleaseBody, AppView};
+pub use app::{AppApplied, AppBody, AppDeployView, AppReleaseBody, AppView};
 pub use build::{BuildBody, BuildEvent, BuildEventKind, BuildLog, BuildLogin, BuildView};
 pub use changes::{ChangeNotice, ChangeTopic};
 pub use cluster::{
@@ -111,8 +111,9 @@ pub use node_work::{NodeWork, WorkKind};
 pub use openapi::openapi;
 pub use orphan::{OrphanOwner, OrphanView};
 pub use overview::{
-    AgentCounts, AttentionItem, ClusterUse, OVERVIEW_WINDOWS, Overview, OverviewAgent, OverviewJob,
-    OverviewJobs, OverviewPoint, Percentiles, ResourceUse, Throughput, WorkCount, WorkloadCounts,
+    ATTENTION_LIMIT_DEFAULT, ATTENTION_LIMIT_MAX, AgentCounts, AttentionItem, AttentionTotal,
+    ClusterUse, OVERVIEW_WINDOWS, Overview, OverviewAgent, OverviewJob, OverviewJobs,
+    OverviewPoint, Percentiles, ResourceUse, Throughput, WorkCount, WorkloadCounts,
     overview_event_kinds,
 };
 pub use pipeline::{GitStateView, PipelineView, StageView};
@@ -160,10 +161,11 @@ pub use volume_operations::{
 pub use webhook::{WebhookBody, WebhookMessage, WebhookTested, WebhookView};
 pub use work_type::WorkType;
 pub use workload::{
-    CertificateState, CertificateView, FieldChangeView, INLINE_ITEMS_MAX, InstanceView,
-    LastExitView, ListenerError, PlanAction, PlannedNode, PublishedPortView, ReplicaState,
-    RevisionView, RollbackBody, RolloutFailureView, RolloutView, RouteView, ScaleBody, ScaleView,
-    SetAsideView, WorkloadApplied, WorkloadPlan, WorkloadState, WorkloadTag, WorkloadView,
+    CertificateState, CertificateView, EditedWorkload, FieldChangeView, INLINE_ITEMS_MAX,
+    InstanceView, LastExitView, ListenerError, NewMount, NewRoute, PlanAction, PlannedNode,
+    PublishedPortView, ReplicaState, RevisionView, RollbackBody, RolloutFailureView, RolloutView,
+    RouteView, ScaleBody, ScaleView, SetAsideView, WorkloadApplied, WorkloadEditBody,
+    WorkloadEditPlan, WorkloadPlan, WorkloadSource, WorkloadState, WorkloadTag, WorkloadView,
     image_pulling,
 };
 pub use workload_metrics::{METRICS_WINDOWS, MetricsPoint, WorkloadMetrics};

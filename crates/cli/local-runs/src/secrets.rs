@@ -65,6 +65,8 @@ impl Secrets {
                 updated: TimeMs(changed(path)),
                 vault: None,
                 error: None,
+                users: None,
+                in_use: None,
             })
             .collect()
     }

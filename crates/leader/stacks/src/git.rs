@@ -5,21 +5,19 @@ use prism_gateway::service::{ApiError, ApiResult};
 use prism_project_source::{GitCheckout, GitRequest, GitUrl};
 use prism_spec::GitSource;
 use prism_state::missing_right;
-use prism_types::Right;
+use prism_types::{Right, Rights};
 
 use crate::StackService;
 use crate::background::LoadTask;
 use crate::error::checkout_error;
 
-/// Blocks. The source lacks the files and profiles, which only the loader knows. `noun` starts the
-/// names of its secrets.
-pub(crate) fn fetch<B: Clone>(
-    task: &LoadTask<B>,
+/// Checks the caller's right to a checkout, and returns the repository's URL and ref.
+pub(crate) fn locate(
+    rights: Rights,
     repository: &GitRepository,
-    noun: &str,
-) -> ApiResult<(GitCheckout, GitSource)> {
+) -> ApiResult<(GitUrl, Option<String>)> {
     // Git follows redirects and submodules, so no check of the URL keeps it off private addresses.
-    if !task.rights.contains(Right::Git) {
+    if !rights.contains(Right::Git) {
         return Err(ApiError::from(missing_right(
             Right::Git,
             "git: a checkout connects from the server's own network",
@@ -33,12 +31,19 @@ pub(crate) fn fetch<B: Clone>(
                 .detail("field", "git"),
         );
     }
-    let reference = repository
-        .reference
-        .as_deref()
-        .or(in_url)
-        .map(str::to_owned);
+    let reference = repository.reference.as_deref().or(in_url);
     let url = GitUrl::parse(text).map_err(checkout_error)?;
+    Ok((url, reference.map(str::to_owned)))
+}
+
+/// Blocks. The source lacks the files and profiles, which only the loader knows. `noun` starts the
+/// names of its secrets.
+pub(crate) fn fetch<B: Clone>(
+    task: &LoadTask<B>,
+    repository: &GitRepository,
+    noun: &str,
+) -> ApiResult<(GitCheckout, GitSource)> {
+    let (url, reference) = locate(task.rights, repository)?;
     task.report(format!("fetching {url}"));
     let mut request = GitRequest::new(url, reference);
     request.host_access = task.may_use_host_paths();

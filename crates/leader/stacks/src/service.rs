@@ -7,9 +7,10 @@ use futures::future::BoxFuture;
 use prism_gateway::handlers;
 use prism_gateway::service::{App, Handler, LeaderService, TermState};
 
+use crate::apps::detached::{self, DetachedDeploys};
 use crate::background::BackgroundLoads;
 use crate::push::PushQueue;
-use crate::{apps, push, stacks};
+use crate::{apps, edits, push, stacks};
 
 /// The leader service for stacks and apps.
 #[derive(Debug)]
@@ -29,6 +30,7 @@ impl LeaderService for StackService {
         term.insert(self);
         // The tasks of loads and pushes end with their term, so their entries must not outlast it.
         term.insert(Arc::new(BackgroundLoads::default()));
+        term.insert(Arc::new(DetachedDeploys::default()));
         term.insert(Arc::new(PushQueue::default()));
     }
 
@@ -49,6 +51,11 @@ static HANDLERS: &[Handler] = handlers! { |app, request|
     StackPush | AppPush => push::receive_push(app, &request),
     AppList => apps::list(app, &request),
     AppGet => apps::get(app, &request),
+    AppDeployStart => detached::start(app, &request),
+    AppDeployGet => detached::get(app, &request),
     AppApply => apps::apply(app, request),
+    WorkloadEdit => edits::edit(app, request),
+    WorkloadEditPlan => edits::plan(app, &request),
+    WorkloadSourceGet => edits::source(app, &request),
     WorkloadRollback => apps::rollback(app, &request),
 };

@@ -62,7 +62,7 @@ fn example_requests_are_accepted() {
     // the repository), remote cluster, revoked token, dashboard session, identity provider or `--serf`.
     without_network(
         r#"token=$(prismctl token create examples --role admin --allow routes)
-$tools/bin/python $here/examples.py | tee /dev/stderr > refused; same "$(cut -d' ' -f1 refused | xargs)" "StackApply StackPlan AppApply OrphanPause RouteLoginCreate OidcSet OidcGroupSet OidcLoginStart OidcLoginFinish ImageLoad ImageImport SecretLink ImagePull RepositoryPut RepositoryPassphrase VolumeBackup VolumeRestore VolumeMove VolumeBackupSchedule StackBackupSchedule ClusterBackupSchedule NodeMoveVolumes NodeRecover RemoteClusterPut PoolApply""#,
+$tools/bin/python $here/examples.py | tee /dev/stderr > refused; same "$(cut -d' ' -f1 refused | xargs)" "StackApply StackPlan AppApply AppDeployStart OrphanPause RouteLoginCreate OidcSet OidcGroupSet OidcLoginStart OidcLoginFinish ImageLoad ImageImport SecretLink ImagePull RepositoryPut RepositoryPassphrase VolumeBackup VolumeRestore VolumeMove VolumeBackupSchedule StackBackupSchedule ClusterBackupSchedule NodeMoveVolumes NodeRecover RemoteClusterPut PoolApply""#,
     );
 }
 

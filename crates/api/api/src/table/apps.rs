@@ -4,9 +4,13 @@ use prism_types::{Noun, Verb};
 
 use super::impact::ACCEPT_DATA_LOSS;
 use crate::row::{FIT, LIST, WITHIN, get, post, put};
-use crate::{AppApplied, AppBody, AppView, Page, PushReceipt, Role, StackWebhook, Untyped};
+use crate::{
+    AppApplied, AppBody, AppDeployView, AppView, Page, PushReceipt, Replay, Role, StackWebhook,
+    Untyped,
+};
 
 const ONE: &str = "/api/v1/apps/{name}";
+const DEPLOY: &str = "/api/v1/apps/{name}/deploy";
 const WEBHOOK: &str = "/api/v1/apps/{name}/webhook";
 
 declare_routes! {
@@ -22,6 +26,17 @@ declare_routes! {
 
     /// Get an app with its settings and workloads
     AppGet() -> AppView = get(ONE, Noun::Workloads)
+        .query(&[WITHIN]);
+
+    /// Start deploying an app from Git, without waiting for the checkout and the build
+    AppDeployStart(AppBody) -> AppDeployView = post(DEPLOY, Noun::Workloads)
+        .query(&[FIT, WITHIN, ACCEPT_DATA_LOSS])
+        .replay(Replay::Cached)
+        .needs_disk()
+        .accepted();
+
+    /// Get the latest deploy that was started without waiting. A new leader does not know it
+    AppDeployGet() -> AppDeployView = get(DEPLOY, Noun::Workloads)
         .query(&[WITHIN]);
 
     /// Get the path and secret of an app's push webhook

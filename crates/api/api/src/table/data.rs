@@ -23,6 +23,12 @@ const POOL: Param = param(
     "Use this pool's secrets, which no work can read; administrators only",
 );
 
+const USERS: Param = param(
+    "users",
+    ParamKind::Flag,
+    "Also return the work that uses each secret",
+);
+
 declare_routes! {
     /// Load an image from a node's file system
     ImageLoad(ImageLoad) -> ImageView = post("/api/v1/images", Noun::Images)
@@ -76,17 +82,17 @@ declare_routes! {
         .query(&[
             WITHIN,
             TASK,
-            param("path", ParamKind::Text, "File path, as shown in the list of outputs"),
+            param("path", ParamKind::Text, "File path, as shown in the list of outputs").required(),
         ])
         .cacheable();
 
     /// List secrets without their values
     SecretList() -> Page<SecretView> = get("/api/v1/secrets", Noun::Secrets)
-        .query(&[LIMIT, CURSOR, NAMESPACE, POOL]);
+        .query(&[LIMIT, CURSOR, NAMESPACE, POOL, USERS]);
 
     /// Get a secret's metadata
     SecretGet() -> SecretView = get("/api/v1/secrets/{name}", Noun::Secrets)
-        .query(&[WITHIN, POOL])
+        .query(&[WITHIN, POOL, USERS])
         .etag();
 
     /// Set a secret to the request body
@@ -108,7 +114,7 @@ declare_routes! {
 
     /// List managed volumes and the directories that nodes offer
     VolumeList() -> Page<VolumeView> = get("/api/v1/volumes", Noun::Volumes)
-        .query(&[LIMIT, CURSOR, NAMESPACE]);
+        .query(&[LIMIT, CURSOR, NAMESPACE, crate::row::SEARCH]);
 
     /// Get a managed volume
     VolumeGet() -> VolumeView = get("/api/v1/volumes/{name}", Noun::Volumes)

@@ -1,6 +1,7 @@
 //! Validates query parameters against the route table, rejecting unknown names, invalid values and
 //! duplicates.
 
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use prism_api::{Op, Param, ParamKind, Route};
@@ -14,7 +15,7 @@ const QUERY_MAX: usize = 16 << 10;
 const PARAMS_MAX: usize = 64;
 
 /// Validated query parameters.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Query(Vec<(&'static str, String)>);
 
 impl Query {
@@ -30,18 +31,12 @@ impl Query {
         for pair in text.split('&').filter(|p| !p.is_empty()) {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
             let name = decode(name)?;
-            let param = find_param(
-                route,
-                name.strip_suffix("[]")
-                    .filter(|name| ["state", "label", "kind"].contains(name))
-                    .unwrap_or(&name),
-            )?;
+            let param = find_param(route, &name)?;
             let value = decode(value)?;
-            // Ignore an empty cursor, which a client's pagination loop may send for the first page.
-            if value.is_empty() && matches!(param.name, "cursor" | "last_event_id") {
+            if value.is_empty() && param.kind == ParamKind::Cursor {
                 continue;
             }
-            let may_repeat = matches!(param.kind, ParamKind::Texts | ParamKind::Choices(_));
+            let may_repeat = may_repeat(param);
             // An empty value does not mean "no filter": a script with an unset variable would match everything.
             if may_repeat && value.is_empty() {
                 return Err(invalid_param(
@@ -49,7 +44,7 @@ impl Query {
                     "is empty; give it a value, or leave it out",
                 ));
             }
-            let value = validate_value(route.op, param, pair.contains('='), value)?;
+            let value = validate_value(param, pair.contains('='), value)?;
             if !may_repeat && found.iter().any(|(n, _)| *n == param.name) {
                 return Err(invalid_param(
                     param.name,
@@ -152,8 +147,16 @@ pub fn check_query(route: &Route, text: &str) -> Result<(), String> {
     read.map(drop).map_err(|error| error.rejection.message)
 }
 
+fn may_repeat(param: &Param) -> bool {
+    matches!(param.kind, ParamKind::Texts | ParamKind::Choices(_))
+}
+
 fn find_param<'a>(route: &'a Route, name: &str) -> ApiResult<&'a Param> {
-    if let Some(param) = route.query.iter().find(|p| p.name == name) {
+    // Some clients add brackets to the name of a list.
+    let is_named = |param: &&Param| {
+        param.name == name || may_repeat(param) && name.strip_suffix("[]") == Some(param.name)
+    };
+    if let Some(param) = route.query.iter().find(is_named) {
         return Ok(param);
     }
     let name: String = name.chars().take(40).collect();
@@ -180,45 +183,41 @@ fn find_param<'a>(route: &'a Route, name: &str) -> ApiResult<&'a Param> {
     .detail("field", name))
 }
 
-fn validate_value(op: Op, param: &Param, has_value: bool, value: String) -> ApiResult<String> {
+fn validate_value(param: &Param, has_value: bool, value: String) -> ApiResult<String> {
     let shown: String = value.chars().take(40).collect();
+    let expected =
+        |what: &str| invalid_param(param.name, &format!("is {shown:?}; expected {what}"));
     match param.kind {
-ParamKind::Text | ParamKind::Texts if value.contains('\0') => Err(invalid_param(param.name, "has a NUL character")),
+        _ if value.contains('\0') => Err(invalid_param(param.name, "has a NUL character")),
         ParamKind::Time => parse_time(&value).map(|ms| ms.to_string()).ok_or_else(|| {
-            invalid_param(
-                param.name,
-                &format!("is {shown:?}; expected a time with its zone such as 2026-01-31T12:00:00Z, a date, or Unix milliseconds"),
+            expected(
+                "a time with its zone such as 2026-01-31T12:00:00Z, a date, or Unix milliseconds",
             )
         }),
-        // This stands for a path parameter, such as `web/0`, which the previewed operation validates.
-        ParamKind::Text if op == Op::DataImpactGet && param.name == "name" => Ok(value),
-        ParamKind::Text if matches!(param.name, "namespace" | "name" | "group") => match value.parse::<prism_types::Name>() {
+        ParamKind::Name => match value.parse::<prism_types::Name>() {
             Ok(_) => Ok(value),
-            Err(why) => Err(ApiError::invalid(format!("query parameter {}: {why}", param.name)).detail("field", param.name)),
+            Err(why) => {
+                let message = format!("query parameter {}: {why}", param.name);
+                Err(ApiError::invalid(message).detail("field", param.name))
+            }
         },
-        ParamKind::Integer(max) => match value.parse::<u64>() {
-            Ok(n) if n > max && param.name == "limit" => Ok(max.to_string()),
-            Ok(n) if n <= max && value.bytes().all(|b| b.is_ascii_digit()) => Ok(value),
-            _ => Err(invalid_param(
-                param.name,
-                &format!("is {shown:?}; expected a whole number from 0 to {max}"),
-            )),
+        ParamKind::Integer(max) => parse_number(param, &value, 0..=max).map(|_| value),
+        ParamKind::Positive => parse_number(param, &value, 1..=u32::MAX.into()).map(|_| value),
+        ParamKind::PageSize(max) => match value.parse::<u64>() {
+            Ok(size) if size > max.into() => Ok(max.to_string()),
+            _ => parse_number(param, &value, 1..=max.into()).map(|_| value),
         },
         ParamKind::Duration(max) => match parse_duration(&value) {
             Ok(time) if time.0 <= max * 1_000 => Ok(value),
-            _ => Err(invalid_param(
-                param.name,
-                &format!("is {shown:?}; expected a time such as 30s or 500ms, at most {max}s"),
-            )),
+            _ => Err(expected(&format!(
+                "a time such as 30s or 500ms, at most {max}s"
+            ))),
         },
         ParamKind::Flag => match value.to_ascii_lowercase().as_str() {
             "true" | "1" => Ok("true".to_owned()),
             "" if !has_value => Ok("true".to_owned()),
             "false" | "0" => Ok("false".to_owned()),
-            _ => Err(invalid_param(
-                param.name,
-                &format!("is {shown:?}; expected true or false"),
-            )),
+            _ => Err(expected("true or false")),
         },
         ParamKind::Choice(words) => parse_choice(param, words, &value).map(str::to_owned),
         ParamKind::Choices(words) => {
@@ -227,8 +226,18 @@ ParamKind::Text | ParamKind::Texts if value.contains('\0') => Err(invalid_param(
                 .map(|word| parse_choice(param, words, word.trim()));
             Ok(all.collect::<ApiResult<Vec<_>>>()?.join(","))
         }
-        ParamKind::Text | ParamKind::Texts => Ok(value),
+        ParamKind::Text | ParamKind::Texts | ParamKind::Cursor => Ok(value),
     }
+}
+
+fn parse_number(param: &Param, text: &str, range: RangeInclusive<u64>) -> ApiResult<u64> {
+    let is_plain = text.bytes().all(|b| b.is_ascii_digit());
+    let parsed = text.parse().ok().filter(|n| is_plain && range.contains(n));
+    parsed.ok_or_else(|| {
+        let (shown, (min, max)) = (String::from_iter(text.chars().take(40)), range.into_inner());
+        let problem = format!("is {shown:?}; expected a whole number from {min} to {max}");
+        invalid_param(param.name, &problem)
+    })
 }
 
 fn parse_choice(param: &Param, words: &[&'static str], input: &str) -> ApiResult<&'static str> {

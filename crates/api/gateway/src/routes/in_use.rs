@@ -1,6 +1,8 @@
 //! Finds the workload or agent that keeps a volume, image or secret from being removed.
 
-use prism_spec::{ImageRef, InstanceSpec, image_volume_name, is_image_volume_of};
+use std::collections::BTreeSet;
+
+use prism_spec::{Attachments, ImageRef, InstanceSpec, image_volume_name, is_image_volume_of};
 use prism_state::{RevisionRecord, State, WorkloadRecord};
 use prism_types::Name;
 
@@ -89,21 +91,57 @@ pub(crate) fn image_user(state: &State, matches: impl Fn(&str) -> bool) -> Optio
 
 /// Only the target and the stable revision count, so that a secret can be removed once it is out
 /// of use. A rollback to another revision checks its secrets.
+fn can_start(workload: &WorkloadRecord, revision: &RevisionRecord) -> bool {
+    !workload.deleting
+        && (revision.number == workload.revision
+            || Some(revision.number) == workload.stable_revision)
+}
+
+fn has_secret(attached: &Attachments, name: &str) -> bool {
+    attached.secrets.iter().any(|secret| secret.name == name)
+}
+
 pub(crate) fn secret_user(state: &State, namespace: &Name, name: &str) -> Option<String> {
-    let uses = |spec: &InstanceSpec| {
-        spec.namespace == *namespace
-            && spec
-                .attached
-                .secrets
-                .iter()
-                .any(|secret| secret.name == name)
-    };
+    let uses =
+        |spec: &InstanceSpec| spec.namespace == *namespace && has_secret(&spec.attached, name);
     user(state, |workload, revision| {
-        let can_start = revision.number == workload.revision
-            || Some(revision.number) == workload.stable_revision;
-        can_start && !workload.deleting && uses(&revision.spec)
+        can_start(workload, revision) && uses(&revision.spec)
     })
     .or_else(|| agent_user(state, true, uses))
+}
+
+/// The work that needs a secret whenever it starts or is deployed. Of the agents, it names only one.
+pub(crate) fn secret_users(state: &State, namespace: &Name, name: &str) -> BTreeSet<String> {
+    let uses =
+        |spec: &InstanceSpec| spec.namespace == *namespace && has_secret(&spec.attached, name);
+    let workloads = state
+        .retained_revisions()
+        .filter(|(workload, revision)| can_start(workload, revision) && uses(&revision.spec))
+        .map(|(workload, _)| format!("workload {}", workload.name));
+    let deferred = state
+        .deferred_specs()
+        .filter(|(_, _, spec)| spec.namespace == *namespace && has_secret(&spec.attached, name))
+        .map(|(kind, holder, _)| format!("{kind} {holder}"));
+    let others = [
+        agent_user(state, true, uses),
+        git_user(state, namespace, name),
+    ];
+    workloads
+        .chain(deferred)
+        .chain(others.into_iter().flatten())
+        .collect()
+}
+
+/// The app or stack whose pushes need the secret, which is named `KIND.NAME.git.PURPOSE`.
+fn git_user(state: &State, namespace: &Name, secret: &str) -> Option<String> {
+    let (kind, name) = secret.split_once(".git.")?.0.split_once('.')?;
+    let name = name.parse().ok()?;
+    let exists = match kind {
+        "app" => state.app(namespace, &name).is_some(),
+        "stack" => state.stack(namespace, &name).is_some(),
+        _ => false,
+    };
+    exists.then(|| format!("{kind} {name}"))
 }
 
 /// A schedule or pipeline that uses the image, by its pinned reference or its name.

@@ -92,8 +92,8 @@ impl Auditor {
         let before = self.events().await;
         let answer = self.server.send(request).await;
         assert!(answer.status < 300, "{op:?}: {}", answer.text());
-        if matches!(op, Op::StackPush | Op::AppPush) {
-            // A push is deployed after the response.
+        if matches!(op, Op::StackPush | Op::AppPush | Op::AppDeployStart) {
+            // These deploy after the response.
             let before = &before;
             self.server
                 .wait_until(|_| async move { !self.new_events(op, before).await.is_empty() })

@@ -77,6 +77,9 @@ pub async fn workloads() -> Vec<Op> {
     a.check(Op::WorkloadSnapshotRestore, "w clean", "").await;
     a.check(Op::WorkloadSnapshotDelete, "w clean", "").await;
     a.check(Op::WorkloadScale, "w", r#"{"replicas": 2}"#).await;
+    let edit = r#"{"set_env": {"TOKEN": "hunter2"}}"#;
+    a.check(Op::WorkloadEditPlan, "w", edit).await;
+    a.check(Op::WorkloadEdit, "w", edit).await;
     a.check(Op::WorkloadStop, "w", "").await;
     a.check(Op::WorkloadStart, "w", "").await;
     a.check(Op::WorkloadRestart, "w", "").await;
@@ -160,5 +163,6 @@ pub async fn apps() -> Vec<Op> {
     commit_version(repository.path(), "2");
     let hook = a.get("apps/shop/webhook").await;
     a.check_request(Op::AppPush, push_request(&hook)).await;
+    a.check(Op::AppDeployStart, "blog", &body.to_string()).await;
     a.finish().await
 }

@@ -76,11 +76,10 @@ fn spec_cases() -> Vec<RightsCase> {
     }
     let app = json!({"release": {"image": "app"}, "settings": {"publish": "8080:PORT"}});
     cases.push((Op::AppApply, app, "publish"));
-    cases.push((
-        Op::AppApply,
-        json!({"git": {"url": "/srv/repository#a", "ref": "b"}}),
-        "git",
-    ));
+    for op in [Op::AppApply, Op::AppDeployStart] {
+        let body = json!({"git": {"url": "/srv/repository#a", "ref": "b"}});
+        cases.push((op, body, "git"));
+    }
     cases.push((
         Op::BuildCreate,
         merged(&crate::builds::body(), &network.0),

@@ -51,7 +51,7 @@ impl State {
     }
 
     /// Names some work that uses the image and has not finished.
-    pub(crate) fn image_user(&self, record: &ImageRecord) -> Option<String> {
+    pub fn image_user(&self, record: &ImageRecord) -> Option<String> {
         let own = Some((&record.namespace, record.image.digest.as_str()));
         let uses = |spec: &InstanceSpec| instance_key(spec) == own;
         if let Some((workload, revision)) = self.retained_revisions().find(|(_, it)| uses(&it.spec))

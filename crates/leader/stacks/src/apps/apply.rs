@@ -22,11 +22,18 @@ use crate::secrets::SavedRequest;
 use crate::{background, git};
 
 pub(crate) async fn apply(app: &Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {
-    let (key, body) = (super::key_of(app, &request).await?, request.json()?);
-    if let Some((field, why)) = body_problem(&body) {
-        return Err(ApiError::invalid(format!("{field}: {why}")).detail("field", field));
+    let (key, body) = (super::key_of(app, &request).await?, read_body(&request)?);
+    response::json(&deploy(app, request, key, body).await?)
+}
+
+pub(super) fn read_body(request: &ApiRequest) -> ApiResult<AppBody> {
+    let body = request.json()?;
+    match body_problem(&body) {
+        Some((field, why)) => {
+            Err(ApiError::invalid(format!("{field}: {why}")).detail("field", field))
+        }
+        None => Ok(body),
     }
-    deploy(app, request, key, body).await
 }
 
 fn body_problem(body: &AppBody) -> Option<(&'static str, &'static str)> {
@@ -72,9 +79,9 @@ pub(crate) async fn deploy(
     request: ApiRequest,
     key: StackKey,
     body: AppBody,
-) -> ApiResult<Response<Body>> {
+) -> ApiResult<AppApplied> {
     if let Some(applied) = replay(app, &request, &key).await? {
-        return response::json(&applied);
+        return Ok(applied);
     }
     let before = app.control.read(|s| edit::current(s, &key, &body)).await?;
     if before.workloads.is_empty() {
@@ -96,21 +103,24 @@ pub(crate) async fn deploy(
     let app = app.clone();
     // A client that hangs up must not leave new secrets and volumes without their workloads.
     run_to_completion(async move {
-        let _lock = app
-            .locks
-            .turn(format!("app {} {}", key.namespace, key.name))
-            .await;
+        let _lock = lock(&app, &key).await;
         if let Some(applied) = replay(&app, &request, &key).await? {
-            return response::json(&applied);
+            return Ok(applied);
         }
         if body.git.is_some() {
             check_checkout(&app, &request, &key, &body, before.version).await?;
         }
         let mut applied = commit(&app, &request, &key, &body, source.as_ref()).await?;
         applied.warnings.extend(stale_commit);
-        response::json(&applied)
+        Ok(applied)
     })
     .await
+}
+
+/// Serialises the changes to one app.
+pub(super) async fn lock(app: &App, key: &StackKey) -> OwnedMutexGuard<()> {
+    let name = format!("app {} {}", key.namespace, key.name);
+    app.locks.turn(name).await
 }
 
 /// Refuses a build that a later change has overtaken, or whose caller has lost its token meanwhile.
@@ -145,7 +155,11 @@ async fn check_checkout(
 }
 
 /// The result of an earlier request with the same idempotency key.
-async fn replay(app: &App, request: &ApiRequest, key: &StackKey) -> ApiResult<Option<AppApplied>> {
+pub(super) async fn replay(
+    app: &App,
+    request: &ApiRequest,
+    key: &StackKey,
+) -> ApiResult<Option<AppApplied>> {
     let (Some(used), now) = (&request.key, app.control.now()) else {
         return Ok(None);
     };
@@ -176,12 +190,23 @@ async fn commit(
         edited.check_deferred(s, request.rights(s))?;
         ApiResult::Ok((prepare::versions(s, &edited.record), edited))
     };
-    let (checked, mut edited) = app.control.read(read).await?;
+    let (checked, edited) = app.control.read(read).await?;
     let mut prepared =
         PreparedApp::new(app, request, &edited.record, edited.workloads()?, checked).await?;
     prepared
         .save_git_request(app, request, body, source)
         .await?;
+    store(app, request, key, edited, prepared).await
+}
+
+/// Creates the volumes and secrets, and commits the app with its workloads. Needs the app's lock.
+pub(super) async fn store(
+    app: &App,
+    request: &ApiRequest,
+    key: &StackKey,
+    mut edited: EditedApp,
+    mut prepared: PreparedApp,
+) -> ApiResult<AppApplied> {
     // A client that does not wait shows only the app's own warnings.
     let members = prepared.workloads.iter_mut();
     edited
@@ -189,14 +214,7 @@ async fn commit(
         .extend(members.filter_map(|it| it.1.login_warning.take()));
     let _locks = lock_workloads(app, &prepared).await;
     // Nothing would remove the volumes and secrets after a refusal.
-    let (mut data_impact, mut notes) = app
-        .control
-        .read(|s| dry_run(app, s, request, &prepared))
-        .await?;
-    let removed = |s: &State| Vec::from_iter(prepared.removed(s).iter().map(|it| it.id));
-    let removed = app.control.read(removed).await;
-    let files = own_files::impact(app, &Vec::from_iter(prepared.specs()), &removed).await;
-    data_impact.extend_from_slice(&files.entries);
+    let (data_impact, mut notes, files) = assess(app, request, &prepared).await?;
     impact::require_consent(request, &data_impact)?;
     app.control
         .read(|s| prepared.let_sources_stop(s, files.sources()))
@@ -217,6 +235,27 @@ async fn commit(
         data_impact,
         ..applied
     })
+}
+
+/// Checks the change without making it, and finds its effects on data.
+pub(super) async fn assess(
+    app: &App,
+    request: &ApiRequest,
+    prepared: &PreparedApp,
+) -> ApiResult<(
+    Vec<DataImpactView>,
+    WorkloadWarnings,
+    own_files::OwnFilesImpact,
+)> {
+    let (mut data_impact, notes) = app
+        .control
+        .read(|s| dry_run(app, s, request, prepared))
+        .await?;
+    let removed = |s: &State| Vec::from_iter(prepared.removed(s).iter().map(|it| it.id));
+    let removed = app.control.read(removed).await;
+    let files = own_files::impact(app, &Vec::from_iter(prepared.specs()), &removed).await;
+    data_impact.extend_from_slice(&files.entries);
+    Ok((data_impact, notes, files))
 }
 
 /// Locks in name order, which prevents deadlocks.

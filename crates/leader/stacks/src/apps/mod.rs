@@ -4,9 +4,12 @@
 mod apply;
 mod checkout;
 mod checks;
+pub(crate) mod detached;
 mod edit;
 mod prepare;
 mod rollback;
+mod running;
+mod workload_edit;
 
 use axum::body::Body;
 use axum::http::Response;
@@ -21,7 +24,10 @@ use prism_state::{AppRecord, State};
 use super::stacks;
 use crate::push::{GitTarget, PushQueue};
 pub(crate) use apply::{apply, deploy};
+pub(crate) use prepare::limit_to_quota;
 pub(crate) use rollback::rollback;
+pub(crate) use running::rolled_back_fields;
+pub(crate) use workload_edit::{assess_edit, commit_edit};
 
 /// The app in the request's path.
 pub(crate) async fn key_of(app: &App, request: &ApiRequest) -> ApiResult<StackKey> {

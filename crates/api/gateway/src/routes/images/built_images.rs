@@ -6,7 +6,7 @@ use axum::body::Body;
 use axum::http::Response;
 use bytes::Bytes;
 use futures::stream::{self, BoxStream, StreamExt};
-use prism_api::{BuiltImageView, ImageView};
+use prism_api::{BuiltImageView, ImageView, Op};
 use prism_control::Control;
 use prism_downloads::{ArchivePart, archive_parts};
 use prism_spec::{ContentRange, InstanceSpec};
@@ -60,6 +60,8 @@ fn view(record: &ImageRecord, name: &str) -> BuiltImageView {
         bytes: record.image.size().0,
         host_base: record.image.has_host_base,
         created: record.created,
+        names: None,
+        used_by: None,
     }
 }
 
@@ -77,6 +79,7 @@ pub(crate) fn views(state: &State, request: &ApiRequest) -> Vec<ImageView> {
             name: name.clone(),
             nodes: nodes.clone(),
             built: Some(view(record, name)),
+            used_by: None,
         }));
     }
     views
@@ -95,7 +98,15 @@ async fn find(app: &App, request: &ApiRequest) -> ApiResult<(ImageRecord, String
 
 pub(crate) async fn get(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let (record, name) = find(app, request).await?;
-    response::json(&view(&record, &name))
+    let used_by = match request.may_call(Op::BuiltImageRemove) {
+        true => app.control.read(|s| s.image_user(&record)).await,
+        false => None,
+    };
+    response::json(&BuiltImageView {
+        names: Some(record.names.keys().cloned().collect()),
+        used_by,
+        ..view(&record, &name)
+    })
 }
 
 pub(crate) async fn remove(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {

@@ -139,6 +139,7 @@ async fn load_on_nodes(
         name: image.unwrap_or_default(),
         nodes: done,
         built: None,
+        used_by: None,
     })
 }
 
@@ -203,6 +204,7 @@ pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Resp
             name,
             nodes,
             built: None,
+            used_by: None,
         })
         .collect();
     let built = app.control.read(|s| built_images::views(s, request)).await;

@@ -4,9 +4,10 @@
 use axum::body::Body;
 use axum::http::Response;
 use futures::future::join_all;
-use prism_api::{ImagePull, ImageView, PullView};
+use prism_api::{ImagePull, ImageView, Op, PullView};
 use prism_protocol::{DataCall, NodeCall, NodeError, rpc};
-use prism_state::Subject;
+use prism_spec::ImageRef;
+use prism_state::{Job, State, Subject};
 use prism_types::{Reason, Rejection};
 
 use super::{NODE_TIMEOUT, nodes};
@@ -14,6 +15,7 @@ use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
 use crate::handler::{list, response};
+use crate::routes::in_use;
 
 /// Resolves an image name to a reference pinned by digest.
 pub(crate) async fn resolve(app: &App, name: &str, refresh: bool) -> Result<String, NodeError> {
@@ -46,7 +48,7 @@ pub(crate) async fn resolve(app: &App, name: &str, refresh: bool) -> Result<Stri
 /// Returns the image that work submitted now would use.
 pub(crate) async fn get(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let requested = request.param("name")?;
-    let nodes_with_image = |s: &prism_state::State| {
+    let nodes_with_image = |s: &State| {
         let all = s
             .nodes()
             .map(|node| node.record())
@@ -68,10 +70,15 @@ pub(crate) async fn get(app: &App, request: &ApiRequest) -> ApiResult<Response<B
         })?,
         None => requested.to_owned(),
     };
+    let used_by = match request.may_call(Op::ImageRemove) {
+        true => app.control.read(|s| user(s, requested)).await,
+        false => None,
+    };
     response::json(&ImageView {
         name,
         nodes,
         built: None,
+        used_by,
     })
 }
 
@@ -121,15 +128,17 @@ pub(crate) async fn pull(app: &App, request: &ApiRequest) -> ApiResult<Response<
         name,
         nodes: nodes.into_iter().map(|node| node.name).collect(),
         built: None,
+        used_by: None,
     })
 }
 
-/// Sends a usage call to all nodes and labels each entry with its node. Skips nodes that fail or time out.
+/// Sends a usage call to one node or all nodes, and labels each entry with its node. Skips nodes that fail or time out.
 pub(crate) async fn usage(
     app: &App,
+    node: Option<&str>,
     call: impl NodeCall<Response = Vec<(String, u64, u64)>> + Clone + Sync,
 ) -> Vec<PullView> {
-    let (nodes, mut all) = (nodes(app, None).await.unwrap_or_default(), Vec::new());
+    let (nodes, mut all) = (nodes(app, node).await.unwrap_or_default(), Vec::new());
     let calls: Vec<_> = nodes
         .iter()
         .map(|node| tokio::time::timeout(NODE_TIMEOUT, node.service.call(call.clone())))
@@ -148,34 +157,33 @@ pub(crate) async fn usage(
 }
 
 pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
-    let (mut all, key) = (usage(app, rpc::ListPulls()).await, |pull: &PullView| {
-        format!("{}.{}", pull.node, pull.name)
-    });
+    let (mut all, key) = (
+        usage(app, None, rpc::ListPulls()).await,
+        |pull: &PullView| format!("{}.{}", pull.node, pull.name),
+    );
     all.sort_by_key(key);
     response::json(&list::paginate(request, all, "u", key)?)
 }
 
-pub(crate) async fn remove(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
-    let name = request.param("name")?;
+/// Names work that keeps the nodes' image from being removed.
+fn user(state: &State, name: &str) -> Option<String> {
     let short_name = |name: &str| {
         name.trim_start_matches("docker.io/")
             .trim_start_matches("library/")
             .trim_end_matches(":latest")
             .to_owned()
     };
-    let uses = |job: &prism_state::Job| matches!(&job.spec().image, prism_spec::ImageRef::Named(image) if short_name(image) == short_name(name));
-    if app.control.read(|s| s.active_jobs().any(uses)).await {
-        return Err(ApiError::new(
-            Reason::Conflict,
-            format!("an active job uses {name}"),
-        ));
+    let is_meant = |image: &str| short_name(image) == short_name(name);
+    let uses = |job: &Job| matches!(&job.spec().image, ImageRef::Named(image) if is_meant(image));
+    if state.active_jobs().any(uses) {
+        return Some("an active job".to_owned());
     }
-    let user = |s: &prism_state::State| {
-        let is_same_image = |image: &str| short_name(image) == short_name(name);
-        crate::routes::in_use::image_user(s, is_same_image)
-            .or_else(|| crate::routes::in_use::schedule_using_image(s, is_same_image))
-    };
-    if let Some(user) = app.control.read(user).await {
+    in_use::image_user(state, is_meant).or_else(|| in_use::schedule_using_image(state, is_meant))
+}
+
+pub(crate) async fn remove(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
+    let name = request.param("name")?;
+    if let Some(user) = app.control.read(|s| user(s, name)).await {
         return Err(ApiError::new(
             Reason::Conflict,
             format!("the image is in use by {user}"),

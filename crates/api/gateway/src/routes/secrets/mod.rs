@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use axum::body::Body;
 use axum::http::Response;
-use prism_api::SecretView;
+use prism_api::{Op, SecretView};
 use prism_spec::{Attachments, SecretUse, limits};
 use prism_state::{AccessCommand, Command, PoolRecord, SecretRecord, State};
 use prism_types::{Name, Reason, TimeMs};
@@ -17,7 +17,7 @@ use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
 use crate::handler::{list, response};
 use crate::middleware::idempotency;
-use crate::routes::in_use::secret_user;
+use crate::routes::in_use::{secret_user, secret_users};
 
 fn view(secret: &SecretRecord) -> SecretView {
     SecretView {
@@ -32,6 +32,27 @@ fn view(secret: &SecretRecord) -> SecretView {
             .vault
             .as_ref()
             .and_then(|source| source.error.clone()),
+        users: None,
+        in_use: None,
+    }
+}
+
+/// Each secret costs a pass over all workloads, so this runs only on request and for one page.
+async fn add_users(app: &App, request: &ApiRequest, secrets: &mut [SecretView]) {
+    if !request.query.flag("users") || request.query.text("pool").is_some() {
+        return;
+    }
+    let may_see_work = request.may_call(Op::WorkloadList);
+    for secret in secrets {
+        let Ok(namespace) = secret.namespace.parse() else {
+            continue;
+        };
+        let read = |s: &State| {
+            let users = may_see_work.then(|| secret_users(s, &namespace, &secret.name));
+            let in_use = secret_user(s, &namespace, &secret.name).is_some();
+            (users.map(Vec::from_iter), Some(in_use))
+        };
+        (secret.users, secret.in_use) = app.control.read(read).await;
     }
 }
 
@@ -85,7 +106,9 @@ pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<
         .await;
     let key = |secret: &SecretView| format!("{}.{}", secret.namespace, secret.name);
     secrets.sort_by_key(key);
-    response::json(&list::paginate(request, secrets, "x", key)?)
+    let mut page = list::paginate(request, secrets, "x", key)?;
+    add_users(app, request, &mut page.items).await;
+    response::json(&page)
 }
 
 pub(crate) async fn get(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
@@ -94,10 +117,10 @@ pub(crate) async fn get(app: &App, request: &ApiRequest) -> ApiResult<Response<B
         .control
         .read(|s| s.secret(&namespace, &name).map(view))
         .await;
-    response::json(
-        &found
-            .ok_or_else(|| ApiError::not_found(SecretRecord::missing_message(&namespace, &name)))?,
-    )
+    let mut secret = found
+        .ok_or_else(|| ApiError::not_found(SecretRecord::missing_message(&namespace, &name)))?;
+    add_users(app, request, std::slice::from_mut(&mut secret)).await;
+    response::json(&secret)
 }
 
 pub(crate) async fn set(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {

@@ -131,8 +131,8 @@ fn offered(node: &NodeRecord) -> impl Iterator<Item = VolumeView> {
 struct VolumeUsage(BTreeMap<(String, String), u64>);
 
 impl VolumeUsage {
-    async fn read(app: &App) -> Self {
-        let all = crate::routes::images::pulls::usage(app, rpc::ListVolumes()).await;
+    async fn read(app: &App, node: Option<&str>) -> Self {
+        let all = crate::routes::images::pulls::usage(app, node, rpc::ListVolumes()).await;
         Self(
             all.into_iter()
                 .map(|it| ((it.name, it.node), it.done))
@@ -163,7 +163,7 @@ pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<
                 .text("namespace")
                 .is_none_or(|only| only == name)
     };
-    let usage = VolumeUsage::read(app).await;
+    let usage = VolumeUsage::read(app, None).await;
     let views = |s: &State| -> Vec<VolumeView> {
         let users = s.volume_users();
         s.volumes()
@@ -178,6 +178,8 @@ pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<
             .collect()
     };
     let mut all = app.control.read(views).await;
+    let search = list::Search::from_request(request);
+    all.retain(|view| search.matches(&view.name, None));
     let key = |view: &VolumeView| {
         let scope = view.owner.as_deref().or(view.namespace.as_deref());
         format!("{}.{}.{}", view.name, view.node, scope.unwrap_or_default())
@@ -192,7 +194,7 @@ pub(crate) async fn get(app: &App, request: &ApiRequest) -> ApiResult<Response<B
     }
     let (_, key) = namespace_and_key(app, request).await?;
     let volume = app.control.read(|s| select_copy(s, request, &key)).await?;
-    let usage = VolumeUsage::read(app).await;
+    let usage = VolumeUsage::read(app, Some(&volume.node.to_string())).await;
     let found = app
         .control
         .read(|s| usage.view(s, &volume, &s.volume_users(), app.control.now()))

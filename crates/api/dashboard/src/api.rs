@@ -11,6 +11,7 @@ use crate::{PageContext, PageError, PageResult};
 
 /// Rows on one page of a table.
 const PAGE_ROWS: u32 = 50;
+const EMPTY_PAGE: &[u8] = br#"{"items":[]}"#;
 
 impl PageContext {
     /// Adds the selected namespace, if the route takes one and the request names none.
@@ -42,13 +43,39 @@ impl PageContext {
         self.record_trace_id(response.headers());
         Ok(check_status(response).await?)
     }
+
+    /// The filters that a request for a list has copied from the page's address.
+    fn typed_filters(&self, request: &ApiRequest) -> Vec<&'static str> {
+        let route = request.route();
+        let is_list = !route.is_mutating() && route.has_param("cursor");
+        let names = request.query.iter().map(|(name, _)| *name);
+        let typed = names.filter(|name| *name != "namespace" && self.query(name).is_some());
+        typed.filter(|_| is_list).collect()
+    }
+
+    /// Reads a response. A refused filter gives an empty list, so that its form stays on the page.
+    async fn read(&self, request: ApiRequest) -> PageResult<Vec<u8>> {
+        let filters = self.typed_filters(&request);
+        match self.open(request).await {
+            Ok(response) => Ok(read_body(response).await?.into()),
+            Err(error)
+                if error
+                    .refused_field()
+                    .is_some_and(|it| filters.contains(&it)) =>
+            {
+                self.report_filter_problem(error.message);
+                Ok(EMPTY_PAGE.to_vec())
+            }
+            Err(error) => Err(error),
+        }
+    }
 }
 
 impl ApiTransport for PageContext {
     type Error = PageError;
 
     fn exchange(&self, request: ApiRequest) -> ResponseFuture<'_, PageError> {
-        Box::pin(async move { Ok(read_body(self.open(request).await?).await?.into()) })
+        Box::pin(self.read(request))
     }
 
     fn invalid_response(&self, error: serde_json::Error) -> PageError {
@@ -79,6 +106,14 @@ pub(crate) trait PageRequest<B, R>: Into<ApiRequest<B, R>> {
         Box::pin(cx.open(self.into().untyped())).await
     }
 
+    /// Makes a change, and returns the warnings in the response's headers.
+    async fn warnings(self, cx: &PageContext) -> PageResult<Vec<String>> {
+        let response = self.open(cx).await?;
+        let values = response.headers().get_all(prism_api::WARNING_HEADER).iter();
+        let texts = values.map(|it| String::from_utf8_lossy(it.as_bytes()));
+        Ok(texts.map(|it| crate::format::capitalize(&it)).collect())
+    }
+
     /// Returns `None` for a forbidden, unknown or deleted resource.
     async fn optional(self, cx: &PageContext) -> PageResult<Option<R>>
     where
@@ -104,6 +139,28 @@ pub(crate) trait PageRequest<B, R>: Into<ApiRequest<B, R>> {
 }
 
 impl<B, R> PageRequest<B, R> for ApiRequest<B, R> {}
+
+/// Reads every page of a list whose items have no route of their own.
+pub(crate) async fn all_items<B, T: DeserializeOwned>(
+    cx: &PageContext,
+    request: ApiRequest<B, prism_api::Page<T>>,
+) -> PageResult<Vec<T>> {
+    const PAGES_MAX: usize = 20;
+    let request = request.untyped().query("limit", prism_api::LIMIT_MAX);
+    let (mut items, mut cursor) = (Vec::new(), None);
+    for _ in 0..PAGES_MAX {
+        let next = request.clone().maybe("cursor", cursor);
+        let page: prism_api::Page<T> = next.returning().call(cx).await?;
+        items.extend(page.items);
+        cursor = page.next;
+        if cursor.is_none() {
+            return Ok(items);
+        }
+    }
+    Err(PageError::internal(
+        "the list is too long for this page; use prismctl",
+    ))
+}
 
 /// Sends a file that the browser saves and never renders in the dashboard's origin.
 pub(crate) fn attachment(file_name: &str, body: Body) -> Response {

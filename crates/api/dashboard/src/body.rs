@@ -3,7 +3,10 @@
 use std::time::Duration;
 
 use axum::body::{Body, Bytes, to_bytes};
+use axum::extract::Request;
 use axum::http::StatusCode;
+use axum::http::header::CONTENT_TYPE;
+use multer::{Constraints, Multipart, SizeLimit};
 use prism_api::BODY_MAX;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
@@ -37,6 +40,20 @@ pub(crate) async fn read(body: Body) -> PageResult<Bytes> {
         })
     })
     .await
+}
+
+/// Starts reading a form with files, of at most `max_bytes`.
+pub(crate) fn multipart(request: Request, max_bytes: u64) -> multer::Result<Multipart<'static>> {
+    let (head, body) = request.into_parts();
+    let content_type = head.headers.get(CONTENT_TYPE);
+    let content_type = content_type.and_then(|value| value.to_str().ok());
+    let boundary = multer::parse_boundary(content_type.unwrap_or_default())?;
+    let limit = Constraints::new().size_limit(SizeLimit::new().whole_stream(max_bytes));
+    Ok(Multipart::with_constraints(
+        body.into_data_stream(),
+        boundary,
+        limit,
+    ))
 }
 
 /// The name of an uploaded file, or `None` for a file input without a selection.

@@ -43,12 +43,31 @@ impl PageError {
         Self::new(StatusCode::BAD_REQUEST, message.to_string())
     }
 
+    pub(crate) fn forbidden(message: impl ToString) -> Self {
+        Self::new(StatusCode::FORBIDDEN, message.to_string())
+    }
+
     pub(crate) fn not_found(message: impl ToString) -> Self {
         Self::new(StatusCode::NOT_FOUND, message.to_string())
     }
 
     pub(crate) fn internal(message: impl ToString) -> Self {
         Self::new(StatusCode::INTERNAL_SERVER_ERROR, message.to_string())
+    }
+
+    /// The field or query parameter whose value the API refused.
+    pub(crate) fn refused_field(&self) -> Option<&str> {
+        let body = self
+            .api
+            .as_ref()
+            .filter(|_| self.status == StatusCode::BAD_REQUEST)?;
+        body.details["field"].as_str()
+    }
+
+    /// Whether the request may have taken effect despite the error.
+    pub(crate) fn may_have_applied(&self) -> bool {
+        let api = self.api.as_ref();
+        api.is_some_and(|error| error.outcome == Outcome::Unknown)
     }
 
     pub(crate) fn page(&self, cx: &PageContext) -> PageResult {
@@ -68,7 +87,7 @@ impl PageError {
             matches!(self.status.as_u16(), 404 | 410) && subject.parse::<prism_types::Id>().is_ok();
         let page = ErrorPage {
             message: format::capitalize(&self.message),
-            may_have_applied: api.is_some_and(|error| error.outcome == Outcome::Unknown),
+            may_have_applied: self.may_have_applied(),
             facts: api.map_or_else(Facts::new, |error| {
                 Facts::new()
                     .text("Code", &error.code)

@@ -36,6 +36,24 @@ impl FormData {
         found.map_or("", |(_, value)| value.as_str())
     }
 
+    /// Returns all fields in the order in which the browser sent them.
+    pub(crate) fn fields(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.0
+            .iter()
+            .map(|(name, value)| (name.as_str(), value.as_str()))
+    }
+
+    /// Returns every value of a repeated field, such as a group of checkboxes.
+    pub(crate) fn all(&self, name: &str) -> impl Iterator<Item = &str> {
+        let named = self.0.iter().filter(move |(key, _)| key == name);
+        named.map(|(_, value)| value.as_str())
+    }
+
+    /// Returns a field's trimmed text with the line breaks as typed, unless it is blank.
+    pub(crate) fn text(&self, name: &str) -> Option<String> {
+        Some(self.get(name).trim().replace("\r\n", "\n")).filter(|text| !text.is_empty())
+    }
+
     pub(crate) fn parse<T: FromStr<Err: Display>>(&self, name: &str) -> PageResult<T> {
         let parsed = self.get(name).trim().parse::<T>();
         parsed.map_err(|error| PageError::invalid(format!("invalid {name}: {error}")))

@@ -29,6 +29,7 @@ struct LoginPage<'a> {
     code: &'a str,
     error: &'a str,
     provider: Option<ProviderLink>,
+    has_ended: bool,
     /// Whether the page's script should first try the session that the browser remembers.
     may_have_session: bool,
 }
@@ -179,10 +180,16 @@ pub(super) async fn require_login(
         return Err(AuthError::new(StatusCode::UNAUTHORIZED, message));
     }
     let resume = Resume::capture(&incoming.head, body).await?;
-    if resume.has_form() {
+    if !incoming.head.method.is_safe() {
+        let problem = match resume.has_form() {
+            true => "",
+            false => {
+                "Your session has ended, and nothing was changed. Forms with secrets are not kept, so log in and fill it in again."
+            }
+        };
         return Ok((
             StatusCode::UNAUTHORIZED,
-            form(incoming, &resume, "", "").await,
+            form(incoming, &resume, "", problem).await,
         )
             .into_response());
     }
@@ -221,6 +228,7 @@ async fn form(incoming: &IncomingRequest, resume: &Resume, code: &str, error: &s
         code,
         error,
         provider: oidc::provider_link(incoming, resume).await,
+        has_ended: query_field(incoming, "ended") == "session",
         may_have_session: code.is_empty()
             && error.is_empty()
             && !resume.has_form()

@@ -62,6 +62,9 @@ impl Resume {
         let mut resume = Self::page(super::target(head));
         if !head.method.is_safe() {
             let body = read_form(body, FORM_MAX).await?;
+            if has_secret_field(&body) {
+                return Ok(resume);
+            }
             let form_type = headers::text(&head.headers, "content-type");
             resume.form_type = form_type
                 .unwrap_or("application/x-www-form-urlencoded")
@@ -96,6 +99,13 @@ impl Resume {
     }
 }
 
+/// Whether a URL-encoded or multipart form has a field whose name starts with `secret_`. Such a
+/// form is dropped, because the login page would contain it.
+fn has_secret_field(body: &[u8]) -> bool {
+    let contains = |marker: &[u8]| body.windows(marker.len()).any(|it| it == marker);
+    body.starts_with(b"secret_") || contains(b"&secret_") || contains(b"; name=\"secret_")
+}
+
 pub(super) async fn read_form(body: Body, limit: usize) -> Result<Bytes, AuthError> {
     if let Ok(Ok(bytes)) = tokio::time::timeout(READ_TIMEOUT, to_bytes(body, limit)).await {
         return Ok(bytes);
@@ -110,6 +120,23 @@ pub(super) async fn read_form(body: Body, limit: usize) -> Result<Bytes, AuthErr
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn a_form_with_a_secret_is_not_kept() {
+        for (body, is_kept) in [
+            ("name=secret_a", true),
+            ("secret_value=a", false),
+            ("url=a&secret_token=", false),
+            (
+                "Content-Disposition: form-data; name=\"secret_file\"",
+                false,
+            ),
+        ] {
+            let request = axum::http::Request::post("/ui/secrets/new").body(());
+            let resume = Resume::capture(&request.unwrap().into_parts().0, body.into()).await;
+            assert_eq!(resume.ok().map(|it| it.has_form()), Some(is_kept), "{body}");
+        }
+    }
 
     #[test]
     fn login_returns_only_to_dashboard_pages() {

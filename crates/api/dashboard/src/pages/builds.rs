@@ -5,6 +5,7 @@ use axum::Router;
 use axum::routing::{get, post};
 use prism_api::{BuildView, Op, OperationStatus, Page, routes};
 
+use super::deploy;
 use super::logs::{self, LogSource};
 use super::workloads::cells;
 use crate::api::PageRequest;
@@ -49,7 +50,7 @@ fn notice(build: &BuildView) -> Option<&str> {
 
 async fn list(cx: PageContext) -> PageResult {
     let page: Page<BuildView> = routes::BuildList
-        .forward(&cx, &["name"])
+        .forward(&cx, &["search", "name"])
         .paged(&cx)
         .call(&cx)
         .await?;
@@ -62,8 +63,12 @@ async fn list(cx: PageContext) -> PageResult {
         Column::wide("Message").secondary(),
     ];
     let mut table = Table::new(&cx, "Builds", columns)
-        .filters(Filters::new(&cx).search("name", "Image name"))
-        .empty("No builds found. Start one with prismctl build or prismctl deploy.")
+        .filters(
+            Filters::new(&cx)
+                .search("search", "Image name or ID")
+                .linked("name", "Exact name"),
+        )
+        .empty("No builds found. Deploy from Git, or run prismctl build.")
         .next(page.next);
     for build in &page.items {
         let row = vec![
@@ -76,7 +81,11 @@ async fn list(cx: PageContext) -> PageResult {
         ];
         table.row(build.id, row);
     }
-    Layout::new("Builds").live("events").render(&cx, &table)
+    let mut layout = Layout::new("Builds").live("events");
+    if deploy::can_deploy(&cx) {
+        layout = layout.link("Deploy from Git", cx.url(deploy::FORM));
+    }
+    layout.render(&cx, &table)
 }
 
 fn details(cx: &PageContext, build: &BuildView) -> PageResult<BuildPage> {

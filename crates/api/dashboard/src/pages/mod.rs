@@ -4,10 +4,13 @@ mod agents;
 mod audit;
 mod builds;
 mod clusters;
+mod deploy;
 mod device_login;
 mod events;
+mod images;
 mod impact;
 mod jobs;
+mod kind;
 mod logs;
 mod model_calls;
 mod namespaces;
@@ -18,6 +21,8 @@ mod pools;
 mod route_login;
 mod sandboxes;
 mod schedules;
+mod search;
+mod secrets;
 mod stacks;
 mod submit;
 mod sweeps;
@@ -36,8 +41,10 @@ pub(crate) fn routes() -> Router {
         .merge(audit::routes())
         .merge(builds::routes())
         .merge(clusters::routes())
+        .merge(deploy::routes())
         .merge(device_login::routes())
         .merge(events::routes())
+        .merge(images::routes())
         .merge(impact::routes())
         .merge(jobs::routes())
         .merge(logs::routes())
@@ -50,6 +57,8 @@ pub(crate) fn routes() -> Router {
         .merge(route_login::routes())
         .merge(sandboxes::routes())
         .merge(schedules::routes())
+        .merge(search::routes())
+        .merge(secrets::routes())
         .merge(stacks::routes())
         .merge(submit::routes())
         .merge(sweeps::routes())

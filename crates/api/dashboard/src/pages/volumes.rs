@@ -1,35 +1,47 @@
 //! Lists volumes with their state and users.
 
 mod backups;
+mod repositories;
+mod restore;
+mod schedules;
+mod show;
 mod tables;
 
 use axum::Router;
 use axum::routing::{get, post};
-use prism_api::{BackupHealth, VolumeView, routes};
+use prism_api::{BackupHealth, Op, VolumeView, routes};
 
 use crate::api::PageRequest;
-use crate::ui::{Cell, Column, Layout, Table, Tabs, Tone};
+use crate::ui::{Cell, Column, Filters, Layout, Table, Tabs, Tone};
 use crate::{PageContext, PageResult, format};
 
 pub(crate) fn routes() -> Router {
     Router::new()
         .route("/ui/volumes", get(list))
         .route("/ui/volumes/backups", get(backups::latest))
-        .route("/ui/volumes/backups/{name}", get(backups::of_volume))
-        .route("/ui/volumes/backups/{name}/{action}", post(backups::start))
+        .route("/ui/volumes/backups/{name}", get(show::show))
+        .route("/ui/volumes/backups/{name}/backup", post(backups::start))
+        .route("/ui/volumes/backups/{name}/delete", post(backups::delete))
+        .route(
+            "/ui/volumes/backups/{name}/restore",
+            get(restore::show_form).post(restore::start),
+        )
         .route("/ui/volumes/operations", get(backups::operations))
         .route("/ui/volumes/operations/{id}/cancel", post(backups::cancel))
-        .route("/ui/volumes/schedules", get(backups::schedules))
+        .merge(repositories::routes())
+        .merge(schedules::routes())
 }
 
 fn layout(cx: &PageContext, title: &str) -> Layout {
     let mut tabs = Tabs::new("Volume pages");
-    for (label, suffix) in [
-        ("Volumes", ""),
-        ("Backups", "/backups"),
-        ("Backup schedules", "/schedules"),
-        ("Operations", "/operations"),
-    ] {
+    let pages = [
+        ("Volumes", "", Op::VolumeList),
+        ("Backups", "/backups", Op::BackupList),
+        ("Backup schedules", "/schedules", Op::BackupScheduleList),
+        ("Repositories", "/repositories", Op::RepositoryList),
+        ("Operations", "/operations", Op::VolumeOperationList),
+    ];
+    for (label, suffix, _) in pages.into_iter().filter(|it| cx.can(it.2)) {
         tabs = tabs.tab(
             label,
             cx.url(&format!("/ui/volumes{suffix}")),
@@ -56,7 +68,11 @@ fn last_backup(cx: &PageContext, health: &BackupHealth) -> Cell {
 }
 
 async fn list(cx: PageContext) -> PageResult {
-    let page = routes::VolumeList.paged(&cx).call(&cx).await?;
+    let page = routes::VolumeList
+        .forward(&cx, &["search"])
+        .paged(&cx)
+        .call(&cx)
+        .await?;
     let columns = vec![
         Column::text("Name"),
         Column::text("State"),
@@ -67,6 +83,7 @@ async fn list(cx: PageContext) -> PageResult {
         Column::wide("Users"),
     ];
     let mut table = Table::new(&cx, "Volumes", columns)
+        .filters(Filters::new(&cx).search("search", "Name"))
         .empty("No volumes.")
         .next(page.next);
     for volume in &page.items {

@@ -20,6 +20,7 @@ use serde_json::{Value, json};
 use self::problem::Problem;
 use self::request::SpecRequest;
 use self::upload::SpecForm;
+use super::deploy;
 use super::workloads::finish_change;
 use crate::ui::Layout;
 use crate::{FormData, PageContext, PageError, PageResult};
@@ -54,7 +55,11 @@ impl SubmitPage {
         self.spec_url = cx.url("/ui/submit");
         self.text_url = cx.url("/ui/submit/text");
         let namespace = cx.submission_namespace();
-        Layout::new("Submit")
+        let mut layout = Layout::new("Submit");
+        if deploy::can_deploy(cx) {
+            layout = layout.link("Deploy from Git", cx.url(deploy::FORM));
+        }
+        layout
             .subtitle(format!(
                 "Runs in namespace {namespace}, unless the spec names another."
             ))
@@ -106,9 +111,7 @@ async fn submit_command(cx: PageContext, typed: FormData) -> PageResult {
 
 /// The request body for the simple form. Empty fields take the API's defaults.
 fn command_job(form: &FormData) -> Value {
-    let field = |name: &str| {
-        Some(form.get(name).trim().replace("\r\n", "\n")).filter(|text| !text.is_empty())
-    };
+    let field = |name: &str| form.text(name);
     let mut job = json!({"job": field("name").unwrap_or_else(|| "command".to_owned())});
     for name in ["command", "image"] {
         if let Some(text) = field(name) {

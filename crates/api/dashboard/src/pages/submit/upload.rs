@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 
 use axum::extract::Request;
-use axum::http::header::CONTENT_TYPE;
 use bytes::Bytes;
-use multer::{Constraints, Multipart, SizeLimit};
+use multer::Multipart;
 use prism_compose::decode_text;
 use prism_spec::limits::{CONTENTS_MAX, FILES_MAX};
 
@@ -25,15 +24,7 @@ pub(super) struct SpecForm {
 
 impl SpecForm {
     pub(super) async fn read(request: Request) -> Result<Self, PageError> {
-        let (head, body) = request.into_parts();
-        let content_type = head
-            .headers
-            .get(CONTENT_TYPE)
-            .and_then(|value| value.to_str().ok());
-        let boundary =
-            multer::parse_boundary(content_type.unwrap_or_default()).map_err(unreadable)?;
-        let limit = Constraints::new().size_limit(SizeLimit::new().whole_stream(CONTENTS_MAX));
-        let parts = Multipart::with_constraints(body.into_data_stream(), boundary, limit);
+        let parts = crate::body::multipart(request, CONTENTS_MAX).map_err(unreadable)?;
         crate::body::with_timeout(Self::read_parts(parts)).await
     }
 

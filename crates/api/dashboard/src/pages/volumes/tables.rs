@@ -1,68 +1,86 @@
-//! Tables of backups, operations, schedules and repositories.
+//! Tables of backups and operations.
 
-use prism_api::{BackupScheduleView, BackupView, Op, RepositoryView, VolumeOperationView};
+use prism_api::{BackupView, Op, VolumeOperationView};
 use prism_types::Name;
 
 use super::backups_path;
-use crate::ui::{Action, Cell, Column, Table};
+use crate::ui::{Action, Cell, Column, Table, Tone};
 use crate::urls::with_query;
 use crate::{PageContext, format};
 
-fn restore_action(cx: &PageContext, backup: &BackupView, namespace: &Name) -> Action {
-    let url = cx.url_in(
-        &format!("{}/restore", backups_path(&backup.volume)),
-        namespace,
-    );
-    let question = format!(
-        "Replace all files of {} with the backup from {}? Later changes are lost, and its workloads restart.",
-        backup.volume,
-        cx.time(backup.time)
-    );
-    Action::new(
-        cx,
-        Op::VolumeRestore,
-        "Restore",
-        with_query(url, &[("backup", backup.id.as_str())]),
-    )
-    .confirm(question)
+/// What to know before relying on a backup.
+pub(super) fn caveats(backup: &BackupView) -> Vec<&'static str> {
+    let all = [
+        (backup.repository_lost, "Its repository is lost"),
+        (backup.damaged == Some(true), "Damaged"),
+        (backup.earlier_volume, "Of an earlier volume with this name"),
+        (
+            backup.before_shrink == Some(true),
+            "Kept because the next one was much smaller",
+        ),
+        (backup.other_cluster == Some(true), "From another cluster"),
+    ];
+    all.into_iter().filter(|it| it.0).map(|it| it.1).collect()
+}
+
+fn actions(cx: &PageContext, backup: &BackupView, namespace: &Name) -> [Cell; 2] {
+    let url = |action: &str| {
+        let path = format!("{}/{action}", backups_path(&backup.volume));
+        with_query(cx.url_in(&path, namespace), &[("backup", &backup.id)])
+    };
+    let is_usable = !backup.repository_lost && backup.damaged != Some(true);
+    let restore = match is_usable && cx.can_in(Op::VolumeRestore, namespace.as_str()) {
+        true => Cell::link("Restore", url("restore")),
+        false => Cell::default(),
+    };
+    let delete = Action::new(cx, Op::VolumeBackupDelete, "Delete", url("delete"))
+        .within(cx, namespace.as_str())
+        .when(!backup.repository_lost)
+        .when(backup.other_cluster != Some(true) || cx.can(Op::RepositoryRemove))
+        .confirm(format!(
+            "Delete the backup of {} from {}? It cannot be recovered.",
+            backup.volume,
+            cx.time(backup.time)
+        ));
+    [restore, Cell::action(delete)]
 }
 
 pub(super) fn backups(cx: &PageContext, items: &[BackupView]) -> Table {
     let columns = vec![
         Column::text("Volume"),
-        Column::number("Age"),
-        Column::number("Size"),
+        Column::text("Age"),
+        Column::number("Size").secondary(),
         Column::number("Files").secondary(),
-        Column::number("Verified"),
+        Column::number("Verified").secondary(),
         Column::text("Repository").secondary(),
         Column::text("ID").secondary(),
-        Column::text("Actions"),
+        Column::number(""),
+        Column::number(""),
     ];
-    let mut table = Table::new(cx, "Backups", columns)
-        .empty("No backups. Schedule them with prismctl volume schedule.");
+    let mut table = Table::new(cx, "Backups", columns).empty("No backups yet.");
     for it in items {
-        let (name, action) = match &it.namespace {
+        let (name, actions) = match &it.namespace {
             Some(namespace) => (
                 Cell::link(&it.volume, cx.url_in(&backups_path(&it.volume), namespace))
                     .note(namespace),
-                Cell::action(restore_action(cx, it, namespace)),
+                actions(cx, it, namespace),
             ),
-            None => (Cell::text("Cluster state"), Cell::empty()),
+            None => (Cell::text("Cluster state"), Default::default()),
         };
-        let cells = vec![
+        let mut cells = vec![
             name,
-            Cell::ago(cx, it.time),
+            match caveats(it).first() {
+                Some(caveat) => Cell::ago(cx, it.time).tone(Tone::Warning).note(caveat),
+                None => Cell::ago(cx, it.time),
+            },
             Cell::text(format::bytes(it.bytes)),
             Cell::count(it.files),
-            match (it.damaged, it.verified) {
-                (Some(true), _) => Cell::text("Damaged"),
-                (_, Some(time)) => Cell::ago(cx, time),
-                _ => Cell::text("Not yet"),
-            },
+            it.verified
+                .map_or_else(|| Cell::text("Not yet"), |at| Cell::ago(cx, at)),
             Cell::text(&it.repository),
             Cell::code(it.id.get(..12).unwrap_or(&it.id)),
-            action,
         ];
+        cells.extend(actions);
         table.row(format!("{}.{}", it.repository, it.id), cells);
     }
     table
@@ -75,12 +93,16 @@ pub(super) fn operations(cx: &PageContext, items: &[VolumeOperationView]) -> Tab
         Column::number("Started").secondary(),
         Column::text("Data").secondary(),
         Column::wide("Details"),
-        Column::text("Actions"),
+        Column::number(""),
     ];
     let mut table = Table::new(cx, "Operations", columns).empty("No recent operations.");
     for it in items {
         let url = cx.url(&format!("/ui/volumes/operations/{}/cancel", it.id));
         let cancel = Action::new(cx, Op::VolumeOperationCancel, "Cancel", url).when(it.cancellable);
+        let cancel = match &it.namespace {
+            Some(namespace) => cancel.within(cx, namespace.as_str()),
+            None => cancel,
+        };
         let done = format::bytes(it.bytes);
         let cells = vec![
             Cell::text(format::capitalize(&it.description))
@@ -101,48 +123,6 @@ pub(super) fn operations(cx: &PageContext, items: &[VolumeOperationView]) -> Tab
     table
 }
 
-pub(super) fn schedules(cx: &PageContext, items: &[BackupScheduleView]) -> Table {
-    let columns = vec![
-        Column::text("Data"),
-        Column::text("When"),
-        Column::text("Repository"),
-        Column::wide("Keeps").secondary(),
-        Column::number("Recovers after").secondary(),
-    ];
-    let mut table = Table::new(cx, "Schedules", columns)
-        .empty("No schedules. Add one with prismctl volume schedule.");
-    for it in items {
-        let namespace = it.namespace.as_ref().map_or("", Name::as_str);
-        let cells = vec![
-            Cell::text(format::capitalize(&it.subject())).note(namespace),
-            Cell::text(it.timing()),
-            Cell::text(&it.repository),
-            Cell::text(it.retention()),
-            Cell::optional(it.recover_after_ms.map(format::duration)),
-        ];
-        table.row(
-            format!(
-                "{}.{namespace}.{}",
-                it.scope,
-                it.name.as_deref().unwrap_or_default()
-            ),
-            cells,
-        );
-    }
-    table
-}
-
-pub(super) fn repositories(cx: &PageContext, items: &[RepositoryView]) -> Table {
-    let columns = vec![Column::text("Name"), Column::wide("Location")];
-    let mut table = Table::new(cx, "Repositories", columns)
-        .empty("No repositories. Add one with prismctl repository add.");
-    for it in items {
-        let name = Cell::text(&it.name).note(if it.is_default { "Default" } else { "" });
-        table.row(&it.name, vec![name, Cell::optional(it.location.as_ref())]);
-    }
-    table
-}
-
 #[cfg(test)]
 mod tests {
     use prism_api::{Described, Role};
@@ -150,10 +130,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_restore_names_its_backup_and_namespace_and_is_hidden_from_viewers() {
-        for (role, offered) in [(Role::Submitter, true), (Role::Viewer, false)] {
+    fn a_restore_is_offered_for_intact_backups_and_names_its_namespace() {
+        for (role, damaged, offered) in [
+            (Role::Submitter, false, true),
+            (Role::Submitter, true, false),
+            (Role::Viewer, false, false),
+        ] {
+            let backup = BackupView {
+                damaged: Some(damaged),
+                repository_lost: false,
+                ..BackupView::sample()
+            };
             let cx = PageContext::for_test("/ui/volumes/backups").with_role(role);
-            let html = backups(&cx, &[BackupView::sample()]).to_string();
+            let html = backups(&cx, &[backup]).to_string();
             for part in ["/text/restore?namespace=sample", "backup=text"] {
                 assert_eq!(html.contains(part), offered, "{html}");
             }

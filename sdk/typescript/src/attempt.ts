@@ -6,7 +6,7 @@ import { UsageError, ignore } from "./errors.ts";
 import { type Recipient, nameOf } from "./recipient.ts";
 import type { Session } from "./session.ts";
 import { type Json, plain } from "./values.ts";
-import type { StepView, Usage } from "./wire.ts";
+import type { OutsideWorkReport, StepView, Usage } from "./wire.ts";
 
 // A character takes up to six bytes in JSON, so a whole stream may not fit in one request.
 const STREAM_PIECE_CHARS = 1 << 20;
@@ -44,6 +44,8 @@ export class Attempt implements StepContext {
   /** The start of the step's first attempt, in Unix milliseconds. */
   readonly started: number;
   readonly effects = { send: [] as Json[], set: [] as Json[] };
+  /** Unlike the effects, this also commits with an error. */
+  outsideWork: OutsideWorkReport[] | undefined;
   /** Stops the waits that the attempt's code has begun. */
   readonly waits = new Set<() => void>();
   /** The steps that the attempt's code is running. */

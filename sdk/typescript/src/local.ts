@@ -113,10 +113,10 @@ export class LocalStep implements Call {
     try {
       if ("error" in outcome) {
         if (!waiter.cancellation) await this.#markUnrecorded();
-        return await finish(outcome);
+        return await finish({ ...outcome, outside_work: attempt.outsideWork });
       }
       // The reply has its own result if Prism masked a secret in it.
-      return { ...outcome, ...(await finish({ ...outcome, ...attempt.effects })) };
+      return { ...outcome, ...(await finish({ ...outcome, ...attempt.effects, outside_work: attempt.outsideWork })) };
     } catch (error) {
       if (!(error instanceof ApiError)) throw error;
       // A refused outcome leaves the step open. Its effect has happened, so it must not be retried.

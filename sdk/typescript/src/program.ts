@@ -1,5 +1,6 @@
 // A program's run from its input to its result.
 
+import { cancelOpenTasks } from "./a2a/abandoned.ts";
 import { Connection } from "./connection.ts";
 import { trackPromises } from "./demand.ts";
 import { Cancelled, StepFailed, UsageError, causes, describe } from "./errors.ts";
@@ -78,7 +79,8 @@ async function endCancelled(session: Session): Promise<void> {
   // Prism cannot cancel a paused receive, which has no open step. Those of cleanup blocks outlast a cancellation.
   await new Promise<void>((resolve) => dispatcher.atTickEnd(resolve));
   for (const waiter of paused()) if (!waiter.call.scope.cleanup) dispatcher.cancel(waiter, new Cancelled("the agent was cancelled"));
-  await dispatcher.haltWhen(() => session.cleanups.size === 0 && dispatcher.waiters.size === paused().length);
+  const isIdle = () => session.cleanups.size === 0 && dispatcher.waiters.size === paused().length;
+  await dispatcher.haltWhen(() => isIdle() && !cancelOpenTasks(session));
   await connection.send("complete", {});
 }
 

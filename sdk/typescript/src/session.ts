@@ -10,7 +10,7 @@ import { JournalUsage } from "./journal-usage.ts";
 import type { Entry } from "./program.ts";
 import { Queries } from "./queries.ts";
 import type { ReplayOutput } from "./replay-output.ts";
-import type { Stash, StartReply } from "./wire.ts";
+import type { OutsideWork, Stash, StartReply } from "./wire.ts";
 
 /** What a process learns from its environment. */
 export interface Environment {
@@ -34,6 +34,8 @@ export class Session {
   readonly queries: Queries;
   readonly stashes: Map<string, Stash>;
   readonly journal: JournalUsage;
+  /** The unfinished work outside Prism, by key. */
+  readonly outsideWork: Map<string, OutsideWork>;
   /** The code of the sub-agents that this run has spawned, by name. */
   readonly spawned = new Map<string, Entry>();
   /** The attempts in progress. */
@@ -56,6 +58,7 @@ export class Session {
     this.journal = new JournalUsage([...this.history.sequences.keys(), ...this.history.open]);
     connection.onStepCall = (name, bytes) => this.journal.add(name, bytes);
     this.stashes = new Map(Object.entries(started.stashes));
+    this.outsideWork = new Map(started.outside_work?.map((work) => [work.key, work]));
     this.cancellations = new Cancellations(connection, this.history);
     this.dispatcher = new Dispatcher(this);
     this.queries = new Queries(this);

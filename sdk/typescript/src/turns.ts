@@ -1,6 +1,5 @@
 // Serves an actor's messages and calls. Each is a turn, whose end commits the reply and the state.
 
-import { cancelAtStart } from "./a2a/abandoned.ts";
 import { CarriedCalls } from "./carried.ts";
 import { ApiError, Cancelled, UsageError, ValueError, causes, describe, kindOf } from "./errors.ts";
 import { type Message, receiveWith, reply, replyError } from "./messages.ts";
@@ -73,7 +72,6 @@ export class TurnLoop {
     const scope = this.#scope;
     trackTurns();
     return scope.enter(async () => {
-      if (scope.session.started.cancelled_steps) await cancelAtStart(scope.session);
       for (;;) await this.#serve(await receiveWith({}, { turn: scope.session.hasTurns || undefined }));
     });
   }
@@ -109,9 +107,6 @@ export class TurnLoop {
       if (!method) throw new UsageError(`no method ${JSON.stringify(message.subject)}; use one of ${[...this.#methods.keys()].join(", ")}`);
       const result = await method(this.#state.value as never, (message.body ?? undefined) as never);
       edits.check();
-      if (this.#scope.turn?.adoption?.state && this.#state.hasChanged()) {
-        throw new UsageError("this turn changed the state, which adopt would overwrite; change it in the fork, or pass { state: false }");
-      }
       return { result: resultFor(message, result) };
     } catch (error) {
       const cancelled = causes(error).find((cause) => cause instanceof Cancelled);
@@ -130,8 +125,8 @@ export class TurnLoop {
 
   async #end(message: Message, outcome: TurnOutcome, edits: TurnEdits, { atomic, rollsBack }: Ending): Promise<void> {
     const { hasTurns } = this.#scope.session;
-    // A method's caller does not wait for the work that the method left running.
-    if (message.call && (!hasTurns || (!atomic && openWork(this.#scope)))) {
+    // A method's caller does not wait for the work that the method left running, unless Prism may yet refuse an adoption.
+    if (message.call && (!hasTurns || (!atomic && !this.#scope.turn?.mayAdopt && openWork(this.#scope)))) {
       // A state that cannot be saved must not look like a success.
       if (!rollsBack) this.#state.update();
       await ("error" in outcome ? replyError(message, outcome.error.message) : reply(message, outcome.result));
@@ -147,7 +142,9 @@ export class TurnLoop {
       carried = this.#carried.update(this.#scope.stash + 1, rollsBack);
       const state = { ...(update.state as Record<string, Json>), ...carried.fields };
       const changes = update.changes?.concat(carried.changes);
-      return hasTurns ? { ...(changes ? { changes } : { state }), turn: outcome } : { state };
+      // Prism refuses to replace a changed state with a fork's.
+      const turn = update.hasChanged && "result" in outcome ? { ...outcome, changed_state: true as const } : outcome;
+      return hasTurns ? { ...(changes ? { changes } : { state }), turn } : { state };
     });
     update?.commit();
     carried?.commit();

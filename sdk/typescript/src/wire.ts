@@ -1,6 +1,6 @@
 // The replies of the program API.
 
-import { Cancelled, StepCancelled, StepFailed, StepTimeout } from "./errors.ts";
+import { AdoptionConflict, Cancelled, StepCancelled, StepFailed, StepTimeout } from "./errors.ts";
 import type { Json } from "./values.ts";
 
 export type StepState = "RUNNING" | "WAITING" | "RETRYING" | "COMPLETED" | "FAILED" | "UNKNOWN" | "CANCELLED";
@@ -38,11 +38,25 @@ export interface StartReply {
   features?: string[];
   history?: { name: string; sequence: number; cancelled: boolean; skippable: boolean }[];
   queries?: string[];
-  cancelled_steps?: StepView[];
+  outside_work?: (OutsideWork & { key: string })[];
+}
+
+/** Unfinished work outside Prism. */
+export interface OutsideWork {
+  note: string;
+  /** The fiber of the step that last reported the work. */
+  fiber: string;
+}
+
+/** Reports the start of outside work, or without a description its end. */
+export interface OutsideWorkReport {
+  key: string;
+  description?: string;
+  note?: string;
 }
 
 /** How an actor's turn ended. */
-export type TurnOutcome = { result: Json } | { error: { message: string; kind: string } };
+export type TurnOutcome = { result: Json; changed_state?: true } | { error: { message: string; kind: string } };
 
 export interface Usage {
   tokens?: number;
@@ -67,5 +81,6 @@ export function resultOf(step: StepOutcome): Json {
   if (isWithdrawn(step)) throw new StepCancelled(step.name);
   const { code = "step_failed", message = "", kind } = step.error ?? {};
   if (step.state === "CANCELLED") throw new Cancelled(message);
+  if (code === "adoption_conflict") throw new AdoptionConflict(step.name, message);
   throw code === "timeout" ? new StepTimeout(step.name, message) : new StepFailed(step.name, code, message, kind);
 }

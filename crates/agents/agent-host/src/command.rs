@@ -231,6 +231,7 @@ impl HostedRun {
             usage: None,
             set: None,
             send: None,
+            outside_work: None,
         };
         let mut call = AgentCall::Finish(Box::new(finish));
         self.adapt_to_servers(&mut call).await?;

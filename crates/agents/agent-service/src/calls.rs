@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use prism_agents::{
     AgentCommand, BeginStep, BlobRef, Caller, CommandReply, Digest, FinishStep, OnCrash,
-    ProgramCall, StepAction, StepOptions, StepResult, Text,
+    OutsideWorkChange, ProgramCall, StepAction, StepOptions, StepResult, Text,
 };
 use prism_api::agent::{
     self as api, Action, AgentCall, AgentReply, FinishBody, Json, StashReply, StepCall, WaitBody,
@@ -207,6 +207,7 @@ impl AgentService {
             usage: step_options::usage(&usage)?,
             set: Vec::new(),
             send: Vec::new(),
+            outside_work: self.outside_work(body.outside_work).await?,
             directory,
         };
         for set in body.set.unwrap_or_default() {
@@ -216,6 +217,25 @@ impl AgentService {
             finish.send.push(actions::message(store, &send).await?);
         }
         Ok((finish, sent.map(|stored| (stored, result))))
+    }
+
+    async fn outside_work(
+        &self,
+        reports: Option<Vec<api::OutsideWorkReport>>,
+    ) -> Result<Vec<OutsideWorkChange>> {
+        let reports = reports.unwrap_or_default();
+        if !reports.is_empty() && !self.control.read(crate::replays::has_turn_format).await {
+            return Err(turns_unsupported());
+        }
+        let change = |report: api::OutsideWorkReport| match report.description {
+            Some(description) => OutsideWorkChange::Started {
+                key: report.key.into(),
+                description: description.into(),
+                note: report.note.unwrap_or_default().into(),
+            },
+            None => OutsideWorkChange::Ended(report.key.into()),
+        };
+        Ok(Vec::from_iter(reports.into_iter().map(change)))
     }
 
     pub(crate) async fn finish_reply(

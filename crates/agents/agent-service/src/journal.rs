@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use prism_agents::{AgentRecord, BlobRef, JournalArchive, ReplayRule, StepRecord};
-use prism_api::agent::{HistoryEntry, StartReply, StashView, StepView};
+use prism_api::agent::{HistoryEntry, OutsideWorkView, StartReply, StashView};
 use prism_state::State;
 use prism_types::{AgentId, Name, Reason, Rejection};
 
 use crate::service::find;
-use crate::{AgentService, CallContext, Result, TurnSelector, views};
+use crate::{AgentService, CallContext, Result, views};
 
 impl AgentService {
     /// All steps of an agent, in no particular order.
@@ -96,20 +96,9 @@ impl AgentService {
                 .map(str::to_owned),
             input: input.unwrap_or_default(),
             cancelled: agent.state() == prism_agents::AgentState::Cancelling,
-            cancelled_steps: self.cancelled_steps(&agent).await?,
+            outside_work: self.control.read(|s| outside_work(s, id)).await,
             stashes,
         })
-    }
-
-    /// The steps of the latest finished turn, if it was cancelled and its archive is not lost.
-    async fn cancelled_steps(&self, agent: &AgentRecord) -> Result<Vec<StepView>> {
-        let Some(turns) = agent.turns.as_ref().filter(|it| it.last_cancelled) else {
-            return Ok(Vec::new());
-        };
-        let mut found = self
-            .turns(agent.id, TurnSelector::From(turns.last), 1)
-            .await?;
-        Ok(found.pop().map(|turn| turn.steps).unwrap_or_default())
     }
 
     pub(crate) async fn read_archive(
@@ -120,6 +109,14 @@ impl AgentService {
         let bytes = self.control.blobs().get_archive(namespace, blob).await?;
         JournalArchive::decode(&bytes).map_err(|error| Rejection::new(Reason::Lost, error.message))
     }
+}
+
+fn outside_work(state: &State, id: AgentId) -> Vec<OutsideWorkView> {
+    Vec::from_iter(state.agents().outside_work(id).map(|work| OutsideWorkView {
+        key: work.key.to_string(),
+        note: work.note.to_string(),
+        fiber: work.fiber.to_string(),
+    }))
 }
 
 fn history(steps: &[Arc<StepRecord>]) -> Vec<HistoryEntry> {

@@ -447,6 +447,7 @@ impl AgentRecord {
         [
             self.cascade.then_some(TimeMs(0)),
             (self.phase == AgentPhase::Cancelling).then_some(self.due),
+            self.turn_cleanup_deadline(),
             run.and_then(|run| run.stop_by),
             run.and_then(|run| run.next_meter),
         ]

@@ -71,6 +71,9 @@ pub enum Record {
     /// The ID of a key that encrypts masked values, which servers must therefore keep.
     #[serde(rename = "e")]
     SealingKey(u64),
+    /// Unfinished work outside Prism. Needs data format 5.
+    #[serde(rename = "o")]
+    OutsideWork(Arc<crate::OutsideWork>),
 }
 
 /// Identifies a [`Record`], and prints as its store key.
@@ -102,6 +105,8 @@ pub enum RecordKey {
     TurnArchive(AgentId, u64),
     /// An encryption key, by ID.
     SealingKey(u64),
+    /// Outside work, by key.
+    OutsideWork(AgentId, Text),
 }
 
 impl AgentChange {
@@ -125,6 +130,7 @@ impl RecordKey {
             | Self::Message(id, _)
             | Self::Timer(id, _)
             | Self::Subscription(id, _)
+            | Self::OutsideWork(id, _)
             | Self::Turn(id, _)
             | Self::TurnArchive(id, _)
             | Self::Request(id, _) => Some(*id),
@@ -143,6 +149,7 @@ impl fmt::Display for RecordKey {
             Self::Message(id, number) => write!(f, "{id}/m/{number:016x}"),
             Self::Timer(id, name) => write!(f, "{id}/t/{name}"),
             Self::Subscription(id, topic) => write!(f, "{id}/u/{topic}"),
+            Self::OutsideWork(id, key) => write!(f, "{id}/o/{key}"),
             Self::Request(id, request) => write!(f, "{id}/r/{request}"),
             Self::Key(namespace, key) => write!(f, "keys/{namespace}/{key}"),
             Self::Turn(id, number) => write!(f, "{id}/n/{number:016x}"),
@@ -164,6 +171,7 @@ impl Record {
             Self::Message(r) => RecordKey::Message(r.agent, r.id),
             Self::Timer(r) => RecordKey::Timer(r.agent, r.name.clone()),
             Self::Subscription(r) => RecordKey::Subscription(r.agent, r.topic.clone()),
+            Self::OutsideWork(r) => RecordKey::OutsideWork(r.agent, r.key.clone()),
             Self::Request(r) => RecordKey::Request(r.agent, r.id),
             Self::Key(r) => RecordKey::Key(r.namespace.clone(), r.key.clone()),
             Self::KeyVersion(_) => RecordKey::KeyVersion,
@@ -234,6 +242,7 @@ impl Record {
             Self::Turn(r) => {
                 (r.steps.len() + r.point.as_ref().map_or(0, |it| it.steps.len())) * 512
             }
+            Self::OutsideWork(r) => r.description.len() + r.note.len() + r.fiber.len(),
             Self::TurnArchive(r) => size_of_val(&*r.tasks),
             Self::Request(r) => match &r.outcome {
                 Some(Ok(result)) => result_text(result),

@@ -23,6 +23,7 @@ mod fork;
 mod invariant;
 pub mod limits;
 mod name;
+mod outside_work;
 mod pack;
 mod payload;
 mod policy;
@@ -61,6 +62,7 @@ pub use fork::{
 };
 pub use invariant::BrokenInvariant;
 pub use name::Text;
+pub use outside_work::{OutsideWork, OutsideWorkChange};
 pub use pack::{PackingRound, ResultPack};
 pub use payload::{BlobKind, BlobRef, MaskedPayload, PackedText, Payload};
 pub use policy::{Backoff, StepOptions, StepPolicy};
@@ -82,7 +84,7 @@ pub use task::{
     AgentTask, ArchivedTask, HeldMessage, TaskCommand, TaskContent, TaskStage, TaskTag,
 };
 pub use tickets::{JournalNames, SpentTicket, StepTicket, TicketCall};
-pub use turn::{AgentTurns, OpenTurn, PendingUpgrade, TurnArchive, TurnRecord};
+pub use turn::{AgentTurns, OpenTurn, PendingUpgrade, TurnArchive, TurnCleanup, TurnRecord};
 pub use types::{
     AgentType, AgentTypeCommand, KeyedCall, NewVersion, RolloutHalt, RolloutPlan, ScheduleFiring,
     Trial, TrialTally, TypeMembership, TypeRollout, TypeSchedule, TypeTemplate, TypeVersion,

@@ -29,10 +29,10 @@ pub const TURNLESS_MESSAGES_KEPT: usize = 1_000;
 pub const TASK_NOTE_BYTES_MAX: usize = 512;
 /// Steps that a finished turn shows.
 pub const TURN_STEPS_KEPT: usize = 50;
-/// Interrupted fibers of which a cancelled turn also keeps earlier steps.
-pub const INTERRUPTED_FIBERS_KEPT: usize = 256;
-/// Earlier steps that it keeps of each such fiber.
-pub const INTERRUPTED_FIBER_STEPS_KEPT: usize = 4;
+/// Unfinished pieces of outside work of an agent.
+pub const OUTSIDE_WORK_MAX: usize = 4_000;
+/// Pieces of outside work that an agent keeps from its finished turns.
+pub const PAST_TURNS_WORK_KEPT: usize = 100;
 /// Finished turns from which a busy agent's are archived without a delay.
 pub const TURNS_IN_MEMORY: u32 = 32;
 /// Fork points that are kept for each agent.

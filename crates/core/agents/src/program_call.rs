@@ -143,6 +143,8 @@ pub struct FinishStep {
     pub set: Vec<KeyWrite>,
     /// Messages.
     pub send: Vec<NewMessage>,
+    /// The outside work that the attempt has started or seen end.
+    pub outside_work: Vec<crate::OutsideWorkChange>,
     /// The new directory version, if it changed.
     pub directory: Option<BlobRef>,
 }
@@ -162,6 +164,8 @@ pub struct NewStash {
     pub request: u64,
     /// The full names of finished steps to keep.
     pub keep: Vec<Text>,
+    /// Whether the ending turn has changed the program's own state, as opposed to its SDK's bookkeeping.
+    pub changed_state: bool,
     /// The outcome of the turn that the stash ends.
     pub turn: Option<Result<Payload, StepError>>,
     /// The new directory version, if it changed.

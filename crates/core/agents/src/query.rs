@@ -257,6 +257,7 @@ impl AgentTable {
                     .cloned()
                     .map(Record::Subscription),
             )
+            .chain(self.outside_work.values().cloned().map(Record::OutsideWork))
             .chain(self.requests.values().cloned().map(Record::Request))
             .chain(self.turns.values().cloned().map(Record::Turn))
             .chain(
@@ -288,6 +289,9 @@ impl AgentTable {
             RecordKey::Timer(id, name) => Record::Timer(self.timers.get(&(id, name))?.clone()),
             RecordKey::Subscription(id, topic) => {
                 Record::Subscription(self.subscriptions.get(&(id, topic))?.clone())
+            }
+            RecordKey::OutsideWork(id, key) => {
+                Record::OutsideWork(self.outside_work.get(&(id, key))?.clone())
             }
             RecordKey::Request(id, request) => {
                 Record::Request(self.requests.get(&(id, request))?.clone())

@@ -30,6 +30,7 @@ pub struct AgentTable {
     pub(crate) messages: PerAgent<u64, MessageRecord>,
     pub(crate) timers: PerAgent<Text, TimerRecord>,
     pub(crate) subscriptions: PerAgent<Text, Subscription>,
+    pub(crate) outside_work: PerAgent<Text, crate::OutsideWork>,
     /// Calls from API clients, and the outcomes of approvals.
     pub(crate) requests: PerAgent<Id, RequestRecord>,
     /// Finished turns, by number.
@@ -173,6 +174,9 @@ impl AgentTable {
                 update_map(&mut self.subscriptions, (r.agent, r.topic.clone()), r, add);
                 let entry = (r.namespace.clone(), r.topic.clone(), r.agent);
                 update_set(&mut self.subscribers, entry, add);
+            }
+            Record::OutsideWork(r) => {
+                update_map(&mut self.outside_work, (r.agent, r.key.clone()), r, add);
             }
             Record::Request(r) => {
                 update_map(&mut self.requests, (r.agent, r.id), r, add);

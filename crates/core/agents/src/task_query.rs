@@ -5,14 +5,17 @@ use std::sync::Arc;
 
 use prism_types::{AgentId, Id, Name, Reason, TimeMs};
 
+use crate::outside_work::with_remaining_work;
 use crate::query::of_agent;
 use crate::{
-    AgentPhase, AgentRecord, AgentTable, AgentTask, HeldMessage, MessageRecord, RequestRecord,
-    StepError, StepRecord, StepWait, TaskContent, TaskStage, TaskTag,
+    AgentPhase, AgentRecord, AgentTable, AgentTask, HeldMessage, MessageRecord, OutsideWork,
+    RequestRecord, StepError, StepRecord, StepWait, TaskContent, TaskStage, TaskTag,
 };
 
-pub(crate) fn cancelled_error() -> StepError {
-    StepError::new(Reason::Cancelled, "the turn was cancelled")
+/// The error of a cancelled turn that has left this outside work behind.
+pub(crate) fn cancelled_error(work: &[Arc<OutsideWork>]) -> StepError {
+    let message = with_remaining_work("the turn was cancelled", work);
+    StepError::new(Reason::Cancelled, &message)
 }
 
 /// The ID of the request that keeps the error of a message without a turn. Other requests have a
@@ -34,7 +37,7 @@ impl AgentRecord {
         })
     }
 
-    /// Whether the open turn was cancelled. It then ends before the next run starts.
+    /// Whether the open turn was cancelled. It then ends after its cleanup, before the next run starts.
     pub fn has_cancelled_turn(&self) -> bool {
         self.open_turn().is_some_and(|it| it.cancelled.is_some())
     }
@@ -192,11 +195,14 @@ impl AgentTable {
         let Some(open) = agent.open_turn() else {
             return task;
         };
-        if let (Some(updated), None) = (open.cancelled, &agent.run) {
+        if let (Some(updated), None, None) = (open.cancelled, open.cleanup, &agent.run) {
+            let work = self
+                .outside_work(agent.id)
+                .filter(|it| agent.is_turn_work(it));
             return AgentTask {
                 stage: TaskStage::Cancelled,
                 updated,
-                content: TaskContent::Ended(cancelled_error()),
+                content: TaskContent::Ended(cancelled_error(&Vec::from_iter(work.cloned()))),
                 ..task
             };
         }

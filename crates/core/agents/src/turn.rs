@@ -30,9 +30,6 @@ pub struct AgentTurns {
     /// When that turn finished.
     #[serde(rename = "t", default, skip_serializing_if = "is_default")]
     pub last_finished: TimeMs,
-    /// Whether that turn was cancelled.
-    #[serde(rename = "c", default, skip_serializing_if = "is_default")]
-    pub last_cancelled: bool,
     /// The most bytes that the state of that turn can have.
     #[serde(rename = "b", default, skip_serializing_if = "is_default")]
     pub state_bytes: u64,
@@ -62,6 +59,20 @@ pub struct OpenTurn {
     /// When the turn was cancelled, which also skips it.
     #[serde(rename = "c", default, skip_serializing_if = "is_default")]
     pub cancelled: Option<TimeMs>,
+    /// Set while a cancelled turn must stay open, so that the program can stop its outside work.
+    #[serde(rename = "l", default, skip_serializing_if = "is_default")]
+    pub cleanup: Option<TurnCleanup>,
+}
+
+/// The progress of a cancelled turn's cleanup.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum TurnCleanup {
+    /// The next run will replay the turn.
+    #[serde(rename = "p")]
+    Pending,
+    /// The cleanup has begun, and its grace period ends at this time.
+    #[serde(rename = "u")]
+    Until(TimeMs),
 }
 
 /// The parts of an [`crate::Upgrade`] that affect the program.
@@ -158,6 +169,17 @@ impl AgentRecord {
         self.turns.as_ref()?.open
     }
 
+    pub(crate) fn turn_cleanup(&self) -> Option<TurnCleanup> {
+        self.open_turn()?.cleanup
+    }
+
+    pub(crate) fn turn_cleanup_deadline(&self) -> Option<TimeMs> {
+        match self.turn_cleanup()? {
+            TurnCleanup::Pending => None,
+            TurnCleanup::Until(deadline) => Some(deadline),
+        }
+    }
+
     /// Whether the program reads its messages as turns.
     pub(crate) fn uses_turns(&self) -> bool {
         self.turns.as_ref().is_some_and(|it| !it.reads_outside)
@@ -184,7 +206,8 @@ impl AgentRecord {
         let is_broken = self
             .program_fault()
             .is_some_and(|reason| reason != AgentReason::UnknownOutcome);
-        self.open_turn().is_some_and(|turn| !turn.skipped)
+        self.open_turn()
+            .is_some_and(|turn| !turn.skipped || turn.cleanup.is_some())
             && self.can_continue()
             && !(is_broken || self.is_orphaned() || self.external)
     }

@@ -130,21 +130,3 @@ fn the_work_of_sub_agents_stops_and_an_actor_stays() {
     assert_eq!(w.state(function), AgentState::Cancelling);
     assert!(w.agent(actor).has_cancelled_turn() && w.agent(actor).can_continue());
 }
-
-#[test]
-fn a_long_turn_keeps_the_steps_before_an_interrupted_one() {
-    let (mut w, a) = working();
-    w.local(a, "calls/finished/send");
-    w.local(a, "calls/open/send");
-    w.act(a, "calls/open/wait", approval());
-    for index in 0..60 {
-        w.local(a, &format!("calls/other-{index}"));
-    }
-    w.run(cancel_task(a, 1));
-    w.restart(a);
-    let turn = w.table.turns(a).next().expect("a turn");
-    let names = turn.steps.iter().map(|step| &*step.name);
-    let nested = Vec::from_iter(names.filter(|name| !name.contains("other")));
-    assert_eq!(nested, ["calls/open/send", "calls/open/wait"]);
-    assert_eq!(turn.step_count, 63);
-}

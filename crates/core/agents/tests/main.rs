@@ -10,6 +10,7 @@ mod freezes;
 mod lifecycle;
 mod limits;
 mod messaging;
+mod outside_work;
 mod packs;
 mod properties;
 mod queries;

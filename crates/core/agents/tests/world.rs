@@ -139,6 +139,7 @@ pub fn finish_with(name: &str, edit: impl FnOnce(&mut FinishStep)) -> P {
         usage: Usage::default(),
         set: Vec::new(),
         send: Vec::new(),
+        outside_work: Vec::new(),
         directory: None,
     };
     edit(&mut finish);
@@ -162,6 +163,7 @@ pub fn new_stash(fiber: &str, number: u64) -> Box<NewStash> {
         number,
         state: Payload::null(),
         keep: Vec::new(),
+        changed_state: false,
         directory: None,
     })
 }

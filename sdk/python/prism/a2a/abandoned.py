@@ -1,90 +1,55 @@
-"""Cancels the remote tasks of a cancelled turn.
+"""Cancels the remote tasks that are still open once a cancelled agent or turn has unwound.
 
-That turn's process was killed, so the next process reads the calls from the turn's recorded steps.
-Cancelling is idempotent, and so is not a step.
+No call waits for such a task: it has asked a question, or its call is inside a step that no longer runs.
 """
 
 from __future__ import annotations
 
-import itertools
-import re
+import json
 import sys
-import time
-from types import SimpleNamespace
-from typing import NamedTuple, cast
+from contextlib import suppress
 
-from ..agents.attempt import Attempt, AttemptEnd
-from ..agents.session import Json, Session
+from .._dual import BLOCKING, block
+from ..agents.fibers import parallel
+from ..agents.scope import current
+from ..agents.session import Session
+from ..errors import Cancelled
 from .attempts import CallAttempts
+from .calls import DurableCall
 from .network import PeerNetwork
-from .peer import PeerAddress
+from .open_tasks import find_peer
 
-_RETRY_SECONDS = 0.5
-# The journal has no credentials, so they come from the handles that the program has created.
-_known_peers: dict[object, PeerAddress] = {}
-
-
-class AbandonedCall(NamedTuple):
-    """A call whose task may be unfinished. It has no `task` if its message is in doubt."""
-
-    route: Json
-    task: str | None
+_RETRY_SECONDS = 1
+# A peer that is down must not use up the grace period of the others.
+_PARALLEL_MAX = 64
 
 
-def note_peer(peer: PeerAddress) -> None:
-    _known_peers[peer.url, peer.endpoint, peer.fingerprint("")] = peer
+async def cancel_open_tasks(session: Session) -> None:
+    """Cancel each task in a cleanup step. Prism reports those that stay open."""
+    keys = sorted(session.outside_work)
+    if BLOCKING.get():
+        parallel(_cancel_blocking, keys, limit=_PARALLEL_MAX)
+    else:
+        await parallel(_cancel, keys, limit=_PARALLEL_MAX)
 
 
-def abandoned_calls(steps: list[Json]) -> list[AbandonedCall]:
-    """Return the unfinished calls among a turn's steps, which are in the order in which they ended."""
-    routes: dict[str, Json] = {}
-    calls: dict[str, AbandonedCall] = {}
-    for step in steps:
-        fiber, _, name = step["name"].rpartition("/")
-        result = step["result"] if isinstance(step.get("result"), dict) else {}
-        if name.startswith("a2a.connect") and "peer" in result:
-            routes[fiber] = result
-        elif re.match(r"a2a\.(send|unknown|wait)", name) and (route := routes.get(fiber)):
-            earlier = calls.pop(fiber, None)
-            has_ended = not result.get("task") or result.get("state") == "completed"
-            if not (step["state"] == "COMPLETED" and has_ended):
-                task = result.get("task") or (earlier.task if earlier else None) or route["task"]
-                calls[fiber] = AbandonedCall(route, task)
-    return list(calls.values())
+def _cancel_blocking(key: str) -> None:
+    block(_cancel(key))
 
 
-def cancel_at_start(session: Session) -> None:
-    """Cancel the calls of all known peers. The others wait for the next call to their peer."""
-    cancel_abandoned(session, list(_known_peers.values()))
-    for url in {call.route["peer"][0] for call in _remaining(session)}:
-        advice = "create its A2AAgent outside the actor's methods, so that a new process can cancel the task"
-        print(f"prism: {url} may still work on a call of the cancelled turn; {advice}", file=sys.stderr)
-
-
-def cancel_abandoned(session: Session, peers: list[PeerAddress]) -> None:
-    """Cancel the calls to these peers. This blocks."""
-    network, remaining = session.adapter_state.get(PeerNetwork) or PeerNetwork(), _remaining(session)
-    started = network.now()
-    for call in list(remaining):
-        matching = [it for it in peers if [it.url, it.endpoint] == call.route["peer"]]
-        # A token may have been replaced since the call.
-        matching.sort(key=lambda it: it.fingerprint(call.route["id"]) != call.route["caller"])
-        if matching:
-            _cancel(CallAttempts(network, matching[0], 0, _RETRY_SECONDS), call, started)
-            remaining[:] = [it for it in remaining if it is not call]
-
-
-def _remaining(session: Session) -> list[AbandonedCall]:
-    if AbandonedCall not in session.adapter_state:
-        session.adapter_state[AbandonedCall] = abandoned_calls(session.started.get("cancelled_steps", []))
-    return cast("list[AbandonedCall]", session.adapter_state[AbandonedCall])
-
-
-def _cancel(attempts: CallAttempts, call: AbandonedCall, started: float) -> None:
-    for number in itertools.count(1):
-        attempt = cast(Attempt, SimpleNamespace(number=number, _started=started * 1000))
-        try:
-            attempts.cancel(attempt, call.route, call.task, {"messageId": call.route["id"]})
-            return
-        except AttemptEnd:
-            time.sleep(_RETRY_SECONDS)
+async def _cancel(key: str) -> None:
+    session = current().session
+    if not (work := session.outside_work.get(key)):
+        return
+    note = json.loads(work["note"])
+    if not (peer := find_peer(note)):
+        problem = f"cannot cancel the remote task of {work['fiber']}, as this process has no A2AAgent for it"
+        print(f"prism: {problem}; create the A2AAgent at the top level of the program", file=sys.stderr)
+        return
+    scope = current().child(f"{work['fiber']}/abandoned")
+    scope.cleanup = True
+    network = session.adapter_state.get(PeerNetwork) or PeerNetwork()
+    call = DurableCall(scope, CallAttempts(network, peer, 0, _RETRY_SECONDS), peer, note["task"])
+    # If only a turn was cancelled, Prism refuses the steps for tasks that the turn has not started.
+    with suppress(Cancelled):
+        await call.abandon(note["id"])

@@ -15,10 +15,10 @@ from ..agents.policy import Duration, seconds, span
 from ..agents.scope import current, labelled
 from ..agents.session import Json
 from ..errors import UsageError
-from .abandoned import cancel_abandoned, note_peer
 from .attempts import CallAttempts
 from .calls import DurableCall
 from .network import BODY_BYTES_MAX, PeerNetwork
+from .open_tasks import note_peer
 from .peer import PeerAddress
 from .replies import A2AReply
 
@@ -109,7 +109,7 @@ class A2AAgent:
         hashed = parent.identify("a2a", {**inputs, "url": peer.url, "endpoint": peer.endpoint})
         scope = parent.child(parent.claim(labelled("a2a", hashed)))
         attempts = CallAttempts(network, peer, limit, self._poll)
-        return DurableCall(scope, attempts, peer.url, task, lambda: cancel_abandoned(parent.session, [peer]))
+        return DurableCall(scope, attempts, peer, task)
 
 
 def _check_id(name: str, value: object) -> str:

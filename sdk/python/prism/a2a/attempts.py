@@ -2,7 +2,6 @@
 
 Waiting is a retry of the same step, so a wait of any length needs one journal entry and no process.
 A *route* is the result of `connect`. It has the card's facts, the message's ID and the deadline.
-It also names the `peer` and the `task`, so that another process can cancel the call.
 """
 
 from __future__ import annotations
@@ -53,7 +52,6 @@ class CallAttempts:
         now, key = self._network.now(), earlier["id"] if earlier else attempt.effect_key
         # Nothing was sent yet, so an agent that was stopped for longer than the timeout gets it again.
         deadline = deadline if now < deadline else now + self._timeout
-        route.update(peer=[self._peer.url, self._peer.endpoint], task=task)
         caller = self._peer.fingerprint(key)
         return {"mark": None, **route, "id": key, "caller": caller, "time": now, "deadline": deadline}
 
@@ -140,22 +138,30 @@ class CallAttempts:
             return True
         return not any(mark) and self._network.now() >= route["time"] + _SETTLE_SECONDS
 
-    def cancel(self, attempt: Attempt, route: Json, task: str | None, message: Json | None) -> str | None:
-        """Cancel a task, or the one with the message. Return its final state, or `None` with a warning."""
-        client, started = self._client(route, _CANCEL_REQUEST_SECONDS), self._started(attempt)
-        problem, patience = "it has not stopped", _CANCEL_SECONDS
+    def cancel(
+        self, attempt: Attempt, route: Json, task: str | None, message: Json | None
+    ) -> tuple[str, str]:
+        """Cancel a task, or the one with the message, and return its ID and final state.
+
+        If the route has only the message's ID, this reads the card first.
+        """
+        problem, patience, started = "it has not stopped", _CANCEL_SECONDS, self._started(attempt)
         try:
+            if "url" not in route:
+                route = {**route, **read_card(self._network, self._peer, _CANCEL_REQUEST_SECONDS)}
+            client = self._client(route, _CANCEL_REQUEST_SECONDS)
             if task := task or (client.find(message) if message else None):
                 if (state := client.cancel(task)["state"]) in FINISHED_STATES:
-                    return str(state)
+                    return task, state
             else:
                 problem, patience = f"it shows no task for message {route['id']}", _SETTLE_SECONDS
         except PeerFailure as failure:
             problem, patience = failure.message, _CANCEL_SECONDS if failure.is_transient else 0
         if self._network.now() < started + patience:
             self._wait(attempt, problem, started + patience)
-        print(f"prism: {self._peer.url} may still work on a cancelled call: {problem}", file=sys.stderr)
-        return None
+        warning = f"{self._peer.url} may still work on a cancelled call: {problem}"
+        print(f"prism: {warning}", file=sys.stderr)
+        self._fail("abandoned", warning)
 
     def _client(self, route: Json, seconds: float | None = None) -> PeerClient:
         if seconds is None:

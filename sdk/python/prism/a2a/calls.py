@@ -7,7 +7,7 @@ from collections.abc import Callable
 from typing import Any
 
 from .._dual import BLOCKING, in_thread, is_task_cancellation
-from ..agents.attempt import Attempt, run_step
+from ..agents.attempt import Attempt, AttemptEnd, run_step
 from ..agents.fibers import cleanup
 from ..agents.functions import declare
 from ..agents.previews import preview
@@ -16,7 +16,10 @@ from ..agents.session import Json
 from ..agents.steps import current_step
 from ..errors import Cancelled, StepCancelled, StepFailed
 from .attempts import CallAttempts
+from .open_tasks import OpenTasks
+from .peer import PeerAddress
 from .replies import ERROR_CODES, A2AError, A2AReply
+from .tasks import FAILED_STATES
 
 # The deadline ends the attempts, and each attempt sets the delay of the next.
 _RETRYING: Json = {
@@ -28,15 +31,16 @@ _RETRYING: Json = {
 _PARKING: Json = {"on_crash": "park", "on_exhausted": "park"}
 # Each refusal of a message adds two steps to the journal.
 _REFUSALS_MAX = 30
+# The errors of a wait after which the task is not running.
+_ENDED_CODES = (*FAILED_STATES, "timeout", "task_not_found")
 
 
 class DurableCall:
-    """One call, in its own scope. `prepare` blocks, and runs before each attempt to connect."""
+    """One call, in its own scope."""
 
-    def __init__(
-        self, scope: Scope, attempts: CallAttempts, url: str, task: str | None, prepare: Callable[[], None]
-    ) -> None:
-        self._scope, self._attempts, self._url, self._prepare = scope, attempts, url, prepare
+    def __init__(self, scope: Scope, attempts: CallAttempts, peer: PeerAddress, task: str | None) -> None:
+        self._scope, self._attempts, self._url = scope, attempts, peer.url
+        self._open_tasks = OpenTasks(scope.session, peer)
         # The remote task, once it is known.
         self._task = task
         # The route and the message, from the moment at which a cancellation must reach the peer.
@@ -62,6 +66,12 @@ class DurableCall:
         with self._scope:
             return await self._cancel(await self._connect())
 
+    async def abandon(self, message: str) -> None:
+        """Cancel the task of another call, which has sent the message with this ID."""
+        self._message = {"messageId": message}
+        with self._scope:
+            await self._cancel({"id": message})
+
     async def _reply(self, content: Json | None) -> Json:
         route = await self._connect()
         if content is None:
@@ -73,17 +83,39 @@ class DurableCall:
             if "reply" in outcome:
                 return dict(outcome["reply"])
             self._route, self._task = route, outcome["task"]
-        task = str(self._task)
-        return dict(
-            await self._step("wait", lambda it: self._attempts.follow(it, route, task, content is None))
-        )
+        return dict(await self._step("wait", lambda it: self._follow(it, route, content is None)))
+
+    def _follow(self, attempt: Attempt, route: Json, until_finished: bool) -> Json:
+        try:
+            snapshot = self._attempts.follow(attempt, route, str(self._task), until_finished)
+        except AttemptEnd as end:
+            if end.fields.get("kind") in _ENDED_CODES:
+                self._open_tasks.remove(attempt, route["id"], self._task)
+            raise
+        update = self._open_tasks.remove if snapshot["state"] == "completed" else self._open_tasks.add
+        update(attempt, route["id"], self._task)
+        return snapshot
+
+    def _send(self, attempt: Attempt, route: Json, message: Json) -> Json:
+        try:
+            outcome = self._attempts.send(attempt, route, message)
+        except AttemptEnd as end:
+            # The message was not sent. A task that it would have answered stays open.
+            if end.fields.get("kind") == "timeout":
+                self._open_tasks.remove(attempt, route["id"], None)
+            raise
+        if "task" in outcome:
+            self._open_tasks.add(attempt, route["id"], outcome["task"])
+        elif outcome:
+            self._open_tasks.remove(attempt, route["id"], self._task if "reply" in outcome else None)
+        return outcome
 
     async def _deliver(self, route: Json, message: Json) -> tuple[Json, Json]:
         """Return the last route, and an outcome with a `reply` or a `task`."""
         self._message, refusals = message, 0
         while True:
             self._route = route
-            send = functools.partial(self._attempts.send, route=route, message=message)
+            send = functools.partial(self._send, route=route, message=message)
             outcome = await self._step("send", send, shown=message["parts"])
             if "reply" in outcome or "task" in outcome:
                 return route, outcome
@@ -109,16 +141,26 @@ class DurableCall:
 
     async def _connect(self, earlier: Json | None = None, refusal: Json | None = None) -> Json:
         def connect(attempt: Attempt) -> Json:
-            self._prepare()
-            return self._attempts.connect(attempt, self._task, earlier, refusal)
+            route = self._attempts.connect(attempt, self._task, earlier, refusal)
+            # The process may die as soon as the next step has sent the message.
+            self._open_tasks.add(attempt, route["id"], self._task)
+            return route
 
         return dict(await self._step("connect", connect))
 
     async def _cancel(self, route: Json) -> bool:
-        state = await self._step(
-            "cancel", lambda it: self._attempts.cancel(it, route, self._task, self._message)
-        )
-        return bool(state == "canceled")
+        def cancel(attempt: Attempt) -> str:
+            task, state = self._attempts.cancel(attempt, route, self._task, self._message)
+            self._open_tasks.remove(attempt, route["id"], task)
+            return state
+
+        try:
+            return bool(await self._step("cancel", cancel) == "canceled")
+        except A2AError:
+            # Only the end of the run gives a task a second try.
+            if self._scope.session.cancelled:
+                self._open_tasks.give_up(route["id"], self._task)
+            return False
 
     async def _step(
         self, label: str, work: Callable[[Attempt], Any], policy: Json = _RETRYING, shown: object = None

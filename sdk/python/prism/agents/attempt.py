@@ -139,8 +139,6 @@ async def run_step(
     """
     if request.get("writes"):
         scope.check_can_save(f"step {request['name']}")
-    if request.get("writes") is not False and request["name"] not in scope.session.history:
-        scope.check_has_files(f"step {request['name']}")
     prepare(scope.session, request)
     name = request["name"]
     if shared and arguments:
@@ -286,7 +284,7 @@ class LocalStep:
             await self._session.call("finish", self._failure(attempt, error, retry=True))
             raise
         except AttemptEnd as end:
-            return attempt._outcome(error=end.fields)
+            return attempt._outcome(error=end.fields, **attempt._effects)
         except _TimedOut as error:
             print(f"prism: step {attempt.name}: {error}", file=sys.stderr)
             return attempt._outcome(error={"message": str(error), "timed_out": True})

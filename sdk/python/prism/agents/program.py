@@ -44,7 +44,8 @@ class Server(TypedDict, total=False):
 class AgentInfo(NamedTuple):
     """The agent as it was when this process started. `fence` counts its runs from 1.
 
-    `type` and `key` are set in an agent of a deployed type, and in its sub-agents.
+    `type` and `key` are set in an agent of a deployed type, and in its sub-agents. A fork has its
+    original's `key`, so only `name` is the agent's address.
     """
 
     name: str
@@ -178,6 +179,10 @@ async def _conclude(entry: Entry, root: Scope) -> Any:
             finally:
                 if session.cancelled and entry.asynchronous:
                     await finish_tasks(session)
+                if session.outside_work and (session.cancelled or session.started["cancelled"]):
+                    from ..a2a.abandoned import cancel_open_tasks
+
+                    await cancel_open_tasks(session)
         sys.stdout.flush()
         await perform(root, Call("other", (), lambda: session.call("complete", {"result": untagged(result)})))
         return result

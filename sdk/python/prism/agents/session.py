@@ -13,7 +13,16 @@ from typing import TYPE_CHECKING, Any, NoReturn, Protocol
 
 from .._dual import BLOCKING, block, pause
 from .._json import dumps
-from ..errors import ApiError, Cancelled, StepCancelled, StepFailed, StepTimeout, Stopped, UsageError
+from ..errors import (
+    AdoptionConflict,
+    ApiError,
+    Cancelled,
+    StepCancelled,
+    StepFailed,
+    StepTimeout,
+    Stopped,
+    UsageError,
+)
 from .attribute_records import split_record
 from .cancellations import NAMES_MAX, Cancellations, is_cancelled
 from .history import History
@@ -103,8 +112,8 @@ class Session:
         self.turn_listeners: list[Callable[[bool], None]] | None = None
         self.attribute_edits: AttributeEdits | None = None
         self.carried_calls: CarriedCalls | None = None
-        # Whether a fork's files, and its state, replace the actor's when the open turn completes.
-        self.adopts_files = self.adopts_state = False
+        # The unfinished work outside Prism, by key. Each has a `note` and a `fiber`.
+        self.outside_work: dict[str, Json] = {}
         # The objects that adapters keep for the life of this run.
         self.adapter_state: dict[object, Any] = {}
         self._halted: str | None = None
@@ -133,6 +142,7 @@ class Session:
         if version := os.environ.get("PRISM_AGENT_VERSION"):
             body["version"] = version
         self.started = await self.call("start", body)
+        self.outside_work = {work["key"]: work for work in self.started.get("outside_work", ())}
         if self.external:
             self._query += f"fence={self.started['fence']}"
         if not self.replays and "replay" in (self.started.get("features") or ()):
@@ -282,6 +292,5 @@ def result_of(step: Json) -> Any:
     code, message = step["error"]["code"], step["error"]["message"]
     if step["state"] == "CANCELLED":
         raise Cancelled(message)
-    raise (StepTimeout if code == "timeout" else StepFailed)(
-        step["name"], code, message, step["error"].get("kind")
-    )
+    failure = {"timeout": StepTimeout, "adoption_conflict": AdoptionConflict}.get(code, StepFailed)
+    raise failure(step["name"], code, message, step["error"].get("kind"))

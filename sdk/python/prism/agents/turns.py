@@ -84,10 +84,6 @@ class TurnLoop:
                 if exposed.read_only:
                     handler = functools.partial(call_on_copy, self._actor, exposed.function)
                     queries_of(scope.session).register(name, exposed.signature, handler)
-            if any("/a2a." in step["name"] for step in scope.session.started.get("cancelled_steps", ())):
-                from ..a2a.abandoned import cancel_at_start
-
-                cancel_at_start(scope.session)
             while True:
                 await self._turn(*await _begin_turn.aio())
 
@@ -135,16 +131,10 @@ class TurnLoop:
             result = await self._invoke(exposed, message)
             if scope.session.attribute_edits:
                 scope.session.attribute_edits.check()
-            if scope.session.adopts_state and (changed := self._attributes.changed()):
-                raise UsageError(
-                    f"this turn changed self.{changed[0]}, which prism.adopt would overwrite; "
-                    "change it in the fork, or pass state=False"
-                )
         finally:
             if self._edits and self._edits.refusal:
                 self._edits.refusal.end_turn()
             scope.session.attribute_edits = None
-            scope.session.adopts_files = scope.session.adopts_state = False
             scope.turn, scope.step_defaults, scope.enters_pools = None, defaults, False
         if message.call and message.sender:
             return exposed.signature.encode("return", result)
@@ -197,6 +187,9 @@ class TurnLoop:
             for (key, new), old in zip(reserved.items(), (self._carried.kept, self._undone)):
                 if new != old:
                     changes.append(assignment([key], new) if new else {"path": [key], "delete": True})
+            if "error" not in outcome and self._attributes.has_changed(update):
+                # Prism then refuses to replace the state with a fork's.
+                outcome = {**outcome, "changed_state": True}
             await commit_stash(self._scope, {"changes": changes, "turn": outcome})
         else:
             # An older cluster takes the reply as a step, and the state only whole.

@@ -71,6 +71,7 @@ def _start(agent: AgentRecord, body: Json) -> Json:
         "features": ["replay", "queries", "turns", "forks"],
         "stashes": agent.stashes,
         "queries": agent.queries,
+        "outside_work": list(agent.outside_work.values()),
         "open_steps": [step.view() for step in agent.steps.values() if not step.is_final],
         "history": [
             {"name": s.name, "sequence": s.sequence, "cancelled": s.withdrawn, "skippable": s.skippable}

@@ -33,6 +33,11 @@ class Cluster:
             raise ApiError("not_found", f"agent {name} does not exist in namespace default")
         return self.agents[name]
 
+    def find_recipient(self, sender: AgentRecord, name: str) -> AgentRecord:
+        """Find an agent to message, call or join."""
+        self.forks.check_recipient(sender, name)
+        return self.find(name)
+
     def waiting(self, *kinds: str) -> list[tuple[AgentRecord, Step]]:
         """Return the waiting actions of these kinds."""
         return [
@@ -88,6 +93,9 @@ class Cluster:
             agent.phase = "CANCELLED"
         else:
             agent.phase, agent.reason, agent.error = phase, reason, error
+        if agent.phase in ("CANCELLED", "FAILED") and agent.outside_work:
+            remaining = ", ".join(work["description"] for work in agent.outside_work.values())
+            agent.error = f"{agent.error}; this work was not stopped and may still run: {remaining}"
         agent.cleanup_due = self.now + _GRACE_MS if agent.phase == "CANCELLING" else None
         self._cascade(agent)
 

@@ -88,6 +88,8 @@ def _attempt(agent: AgentRecord, step: Step, request: Json) -> Step:
     elif request.get("skip"):
         result = agent.skipped[shape_of(step.name)]
         agent.conclude(step, {"result": _SKIPPED_RESULTS.get(step.kind) if result is None else result})
+    elif not step.attempt and (refusal := agent.cluster.forks.refusal_after_adoption(agent, step)):
+        agent.conclude(step, refusal)
     elif step.kind in LOCAL_KINDS:
         limit = request.get("timeout")
         step.due = None if limit is None else agent.cluster.now + millis(limit) + _TIMEOUT_GRACE_MS
@@ -128,6 +130,10 @@ def finish(agent: AgentRecord, body: Json) -> Step:
     delay_min = millis((error or {}).get("retry_after", 0))
     if step.state == "RUNNING":
         _commit_writes(agent, body)
+        for work in body.get("outside_work", ()):
+            agent.outside_work.pop(work["key"], None)
+            if "description" in work:
+                agent.outside_work[work["key"]] = {**work, "fiber": step.name.rpartition("/")[0]}
         if error:
             reported = failure("timeout" if error.get("timed_out") else "step_failed", error["message"])
             reported["error"]["kind"] = error.get("kind")
@@ -151,7 +157,7 @@ def _commit_writes(agent: AgentRecord, body: Json) -> None:
             )
     for message in messages:
         check_name("subject", message.get("subject"))
-        if not (to := cluster.find(message["to"])).takes_mail:
+        if not (to := cluster.find_recipient(agent, message["to"])).takes_mail:
             raise ApiError("wrong_state", f"agent {to.name} is {to.phase} and cannot receive messages")
     for write in writes:
         cluster.set_key(write)
@@ -246,7 +252,7 @@ def stash(agent: AgentRecord, body: Json) -> None:
     ends_turn = "turn" in body and turns.open_message(agent)
     if ends_turn:
         if "error" not in body["turn"]:
-            agent.cluster.forks.check_adoption(agent)
+            agent.cluster.forks.check_adoption(agent, body["turn"])
         turns.end(agent, body["turn"])
         for step in agent.cluster.forks.open_calls(agent):
             withdraw(agent, step)

@@ -199,6 +199,8 @@ class AgentRecord:
     # The steps that are unfinished or may become so again, and some that have finished.
     active: dict[Step, None] = field(default_factory=dict)
     stashes: dict[str, Json] = field(default_factory=dict)
+    # The unfinished work outside Prism, by key.
+    outside_work: dict[str, Json] = field(default_factory=dict)
     # The `receive` whose message starts the next turn, and the finished turns.
     turn_receive: str | None = None
     turns: list[TurnInfo] = field(default_factory=list)

@@ -7,10 +7,10 @@ import { fiber } from "../fibers.ts";
 import type { Pending } from "../pending.ts";
 import { currentScope } from "../scope.ts";
 import { digest, jsonBytes, plain } from "../values.ts";
-import { cancelAbandoned, notePeer } from "./abandoned.ts";
 import { CANCEL_MS, CallAttempts } from "./attempts.ts";
 import { DurableCall } from "./calls.ts";
 import { BODY_BYTES_MAX, realNetwork } from "./network.ts";
+import { notePeer } from "./open-tasks.ts";
 import { PeerAddress, type PeerOptions } from "./peer.ts";
 import type { MessageContent } from "./protocol.ts";
 import type { A2APart, A2AReply } from "./replies.ts";
@@ -73,7 +73,7 @@ export class A2AAgent {
     if (!session.hasTurns) throw new UsageError("calling an A2A agent needs a newer Prism; upgrade all servers and nodes");
     const { peers: network = realNetwork, log } = session.environment;
     const attempts = new CallAttempts({ network, peer, timeoutMs, pollMs: this.#pollMs, log });
-    const call = new DurableCall(attempts, peer.url, task, () => cancelAbandoned(session, [peer]));
+    const call = new DurableCall(session, attempts, peer, task);
     const hashed = digest({ ...inputs, url: peer.url, endpoint: peer.endpoint ?? null });
     const result: Pending<T> = fiber(`a2a:${hashed.slice(0, 12)}`, () => {
       // The loser of a race would otherwise hold up the end of its turn until the call's timeout.

@@ -36,10 +36,10 @@ export interface CallRoute extends CardRoute {
   deadline: number;
   /** The status that the message answers. */
   mark: StatusMark | undefined;
-  /** The peer and the task that the program named, so that another process can cancel the call. */
-  peer: Pick<PeerAddress, "url" | "endpoint">;
-  task: string | undefined;
 }
+
+/** A route, or only the message's ID if the card has yet to be read. */
+export type CancelRoute = CallRoute | Pick<CallRoute, "id">;
 
 /** A `reply`, the `task` to wait for, a `refusal` without effect, or nothing if the message is in doubt. */
 export interface SendOutcome {
@@ -84,9 +84,8 @@ export class CallAttempts {
       const card = await readCard(link);
       const mark = earlier || !task ? earlier?.mark : (await new PeerClient(link, card).get(task)).mark;
       const [time, id] = [this.#now(), earlier?.id ?? attempt.effectKey];
-      const named = { peer: { url: peer.url, endpoint: peer.endpoint }, task };
       // Nothing was sent yet, so an agent that was stopped for longer than the timeout gets it again.
-      return { ...card, ...named, mark, id, caller: peer.fingerprint(id), time, deadline: time < deadline ? deadline : time + timeoutMs };
+      return { ...card, mark, id, caller: peer.fingerprint(id), time, deadline: time < deadline ? deadline : time + timeoutMs };
     } catch (error) {
       const failure = failureOf(error);
       if (!failure.isTransient || this.#now() + this.#delay(attempt, failure) >= deadline) fail(failure.code, failure.message);
@@ -169,22 +168,24 @@ export class CallAttempts {
     return !mark || !isSameStatus(snapshot, mark) || (!mark.some(Boolean) && this.#now() >= time + SETTLE_MS);
   }
 
-  /** Cancels a task, or the one that has the message. Returns its final state, or `null` with a warning. */
-  async cancel(attempt: CallAttempt, route: CallRoute, known?: string, message?: WireMessage): Promise<string | null> {
-    const client = this.#client(attempt, route, CANCEL_REQUEST_MS);
+  /** Cancels a task, or the one that has the message. Returns its ID and final state. */
+  async cancel(attempt: CallAttempt, route: CancelRoute, known?: string, message?: WireMessage): Promise<{ task: string; state: string }> {
+    const link = this.#link(attempt, CANCEL_REQUEST_MS);
     let [problem, patience] = ["it has not stopped", CANCEL_MS];
     try {
+      const client = new PeerClient(link, "url" in route ? route : await readCard(link));
       const task = known ?? (message && (await client.find(message)));
       const state = task && (await client.cancel(task)).state;
-      if (state && FINISHED_STATES.includes(state)) return state;
+      if (task && state && FINISHED_STATES.includes(state)) return { task, state };
       if (!task) [problem, patience] = [`it shows no task for message ${route.id}`, SETTLE_MS];
     } catch (error) {
       const failure = failureOf(error);
       [problem, patience] = [failure.message, failure.isTransient ? CANCEL_MS : 0];
     }
     if (this.#now() < attempt.started + patience) this.#wait(attempt, problem, attempt.started + patience);
-    this.#settings.log(`${this.#settings.peer.url} may still work on a cancelled call: ${problem}`);
-    return null;
+    const warning = `${this.#settings.peer.url} may still work on a cancelled call: ${problem}`;
+    this.#settings.log(warning);
+    return fail("abandoned", warning);
   }
 
   #now(): number {

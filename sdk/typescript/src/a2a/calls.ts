@@ -5,19 +5,29 @@ import { AsyncLocalStorage } from "node:async_hooks";
 import type { Attempt } from "../attempt.ts";
 import { Cancelled, StepCancelled, StepFailed, ignore } from "../errors.ts";
 import { cleanup } from "../fibers.ts";
+import { AttemptEnd } from "../local.ts";
 import { currentScope } from "../scope.ts";
+import type { Session } from "../session.ts";
 import { type StepOptions, currentStep, recorder } from "../steps.ts";
 import { digest } from "../values.ts";
-import type { CallAttempts, CallRoute, SendOutcome } from "./attempts.ts";
+import type { CallAttempts, CallRoute, CancelRoute, SendOutcome } from "./attempts.ts";
 import type { FailureFields } from "./network.ts";
+import { OpenTasks } from "./open-tasks.ts";
+import type { PeerAddress } from "./peer.ts";
 import type { MessageContent, WireMessage } from "./protocol.ts";
 import { A2AError, type A2AReply, ERROR_CODES, type TaskSnapshot, replyOf } from "./replies.ts";
-import { isObject, optionalText } from "./tasks.ts";
+import { FAILED_STATES, isObject, optionalText } from "./tasks.ts";
 
 // The deadline ends the attempts, and each attempt sets the delay of the next.
 const RETRYING: StepOptions = { onCrash: "retry", maxAttempts: 1e9, onExhausted: "raise", backoff: { initial: 10, max: 10 } };
 // Each refusal of a message adds two steps to the journal.
 const REFUSALS_MAX = 30;
+// The errors of a wait after which the task is not running.
+const ENDED_CODES: readonly string[] = [...FAILED_STATES, "timeout", "task_not_found"];
+
+function codeOf(error: unknown): string {
+  return (error instanceof AttemptEnd ? error.fields.kind : undefined) ?? "";
+}
 
 function define(label: string, policy = RETRYING) {
   const retryOn = () => false;
@@ -36,18 +46,17 @@ const STEPS = {
 export class DurableCall {
   readonly #attempts: CallAttempts;
   readonly #url: string;
-  /** Runs before each attempt to connect. */
-  readonly #prepare: () => Promise<void>;
+  readonly #openTasks: OpenTasks;
   /** The remote task, once it is known. */
   #task: string | undefined;
   /** The route and the message, from the moment at which a cancellation must reach the peer. */
   #route: CallRoute | undefined;
   #message: WireMessage | undefined;
 
-  constructor(attempts: CallAttempts, url: string, task: string | undefined, prepare: () => Promise<void>) {
+  constructor(session: Session, attempts: CallAttempts, peer: PeerAddress, task: string | undefined) {
     this.#attempts = attempts;
-    this.#prepare = prepare;
-    this.#url = url;
+    this.#url = peer.url;
+    this.#openTasks = new OpenTasks(session, peer);
     this.#task = task;
   }
 
@@ -80,6 +89,12 @@ export class DurableCall {
     return this.#cancel(await this.#connect());
   }
 
+  /** Cancels the task of another call, which has sent the message with this ID. */
+  async abandon(id: string): Promise<void> {
+    this.#message = { messageId: id, role: "ROLE_USER", parts: [] };
+    await this.#cancel({ id });
+  }
+
   async #reply(content: MessageContent | undefined): Promise<TaskSnapshot> {
     let route = await this.#connect();
     if (content) {
@@ -88,7 +103,28 @@ export class DurableCall {
       [route, this.#task] = [last, task];
     }
     this.#route = route;
-    return this.#step("wait", (attempt) => this.#attempts.follow(attempt, route, String(this.#task), !content));
+    return this.#step("wait", (attempt) => this.#follow(attempt, route, !content));
+  }
+
+  async #follow(attempt: Attempt, route: CallRoute, untilFinished: boolean): Promise<TaskSnapshot> {
+    const snapshot = await this.#attempts.follow(attempt, route, String(this.#task), untilFinished).catch((error: unknown) => {
+      if (ENDED_CODES.includes(codeOf(error))) this.#openTasks.remove(attempt, route.id, this.#task);
+      throw error;
+    });
+    if (snapshot.state === "completed") this.#openTasks.remove(attempt, route.id, this.#task);
+    else this.#openTasks.add(attempt, route.id, this.#task);
+    return snapshot;
+  }
+
+  async #send(attempt: Attempt, route: CallRoute, message: WireMessage): Promise<SendOutcome> {
+    const outcome = await this.#attempts.send(attempt, route, message).catch((error: unknown) => {
+      // The message was not sent. A task that it would have answered stays open.
+      if (codeOf(error) === "timeout") this.#openTasks.remove(attempt, route.id);
+      throw error;
+    });
+    if (outcome.task) this.#openTasks.add(attempt, route.id, outcome.task);
+    else if (outcome.reply ?? outcome.refusal) this.#openTasks.remove(attempt, route.id, outcome.reply && this.#task);
+    return outcome;
   }
 
   /** Returns the last route, with a `reply` or a `task`. */
@@ -96,7 +132,7 @@ export class DurableCall {
     this.#message = message;
     for (let [route, refusals] = [first, 0]; ; ) {
       const last = (this.#route = route);
-      const { refusal, ...outcome } = await this.#step("send", (attempt) => this.#attempts.send(attempt, last, message), message.parts);
+      const { refusal, ...outcome } = await this.#step("send", (attempt) => this.#send(attempt, last, message), message.parts);
       if (outcome.reply ?? outcome.task) return { ...outcome, last };
       if (refusal) {
         if (!this.#task) this.#route = undefined;
@@ -120,13 +156,27 @@ export class DurableCall {
 
   #connect(earlier?: CallRoute, refusal?: FailureFields): Promise<CallRoute> {
     return this.#step("connect", async (attempt) => {
-      await this.#prepare();
-      return this.#attempts.connect(attempt, this.#task, earlier, refusal);
+      const route = await this.#attempts.connect(attempt, this.#task, earlier, refusal);
+      // The process may die as soon as the next step has sent the message.
+      this.#openTasks.add(attempt, route.id, this.#task);
+      return route;
     });
   }
 
-  async #cancel(route: CallRoute): Promise<boolean> {
-    return (await this.#step("cancel", (attempt) => this.#attempts.cancel(attempt, route, this.#task, this.#message))) === "canceled";
+  async #cancel(route: CancelRoute): Promise<boolean> {
+    const cancel = async (attempt: Attempt) => {
+      const { task, state } = await this.#attempts.cancel(attempt, route, this.#task, this.#message);
+      this.#openTasks.remove(attempt, route.id, task);
+      return state;
+    };
+    try {
+      return (await this.#step("cancel", cancel)) === "canceled";
+    } catch (error) {
+      if (!(error instanceof A2AError)) throw error;
+      // Only the end of the run gives a task a second try.
+      if (currentScope().session.connection.cancelled) this.#openTasks.giveUp(route.id, this.#task);
+      return false;
+    }
   }
 
   async #step<Result>(label: keyof typeof STEPS, work: (attempt: Attempt) => Result, parts?: unknown): Promise<Awaited<Result>> {

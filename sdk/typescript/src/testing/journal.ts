@@ -6,6 +6,8 @@ import { ancestors } from "../history.ts";
 import { type Json, digest } from "../values.ts";
 import { type StepView, type Usage, isFinished, isWithdrawn } from "../wire.ts";
 import { ACTIONS, performAction } from "./actions.ts";
+import { refusalAfterAdoption } from "./adoption.ts";
+import { findRecipient } from "./forks.ts";
 import { type ActionFields, type AgentRecord, Refusal, type StepRecord, type StepRequest, hasOutcome, shapeOf } from "./records.ts";
 import { type World, failure, length } from "./world.ts";
 
@@ -26,6 +28,7 @@ export interface FinishRequest {
   usage?: Usage;
   set?: ActionFields[];
   send?: ActionFields[];
+  outside_work?: { key: string; description?: string; note?: string }[];
 }
 
 function kindOf(request: StepRequest): string {
@@ -84,7 +87,9 @@ export function begin(world: World, agent: AgentRecord, request: StepRequest, pr
   step ??= record(world, agent, request);
   Object.assign(step, { request, action: actionOf(request), identity, attempt: step.attempt + 1, error: undefined, stream: "" });
   step.usedAttempts++;
+  const refusal = step.attempt === 1 ? refusalAfterAdoption(agent, step) : undefined;
   if (preset !== undefined) world.conclude(agent, step, { result: preset });
+  else if (refusal) world.conclude(agent, step, refusal);
   else if (step.kind !== "local") performAction(world, agent, step);
   else Object.assign(step, { state: "RUNNING", due: request.timeout && world.now + length(request.timeout) + TIMEOUT_GRACE_MS });
   return step.state === "RUNNING" || hasOutcome(step) ? step : undefined;
@@ -116,9 +121,13 @@ export function finish(world: World, agent: AgentRecord, request: FinishRequest)
   if (step.state === "RUNNING") {
     const stale = set.find(({ key, if_version }) => if_version !== undefined && if_version !== world.getKey(key).version);
     if (stale) throw new Refusal("conflict", `key ${stale.key} is at version ${world.getKey(stale.key).version}`);
-    for (const { to } of send) world.checkCanReceive(world.find(to));
+    for (const { to } of send) world.checkCanReceive(findRecipient(world, agent, to));
     for (const { key, value } of set) world.setKey(key, value);
     for (const { to, subject = null, body } of send) world.post(world.find(to), { from: agent.name, subject, body });
+    for (const { key, description, note = "" } of request.outside_work ?? []) {
+      if (description) agent.outsideWork.set(key, { key, description, note, fiber: step.name.slice(0, step.name.lastIndexOf("/")) });
+      else agent.outsideWork.delete(key);
+    }
     const recorded = error && { code: error.timed_out ? "timeout" : "step_failed", message: error.message, kind: error.kind };
     if (!recorded) world.conclude(agent, step, { result: request.result ?? null });
     else if (error.retry === false) world.conclude(agent, step, { error: recorded });

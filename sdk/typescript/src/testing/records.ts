@@ -41,6 +41,7 @@ export interface ActionFields {
   agent: string;
   fork: string;
   state?: boolean;
+  overwrite_files?: boolean;
   every: string | null;
   key: string;
   value?: Json;
@@ -111,6 +112,8 @@ export class AgentRecord {
   readonly parent: AgentRecord | undefined;
   readonly steps = new Map<string, StepRecord>();
   readonly stashes = new Map<string, Stash>();
+  /** The unfinished work outside Prism, by key. */
+  readonly outsideWork = new Map<string, { key: string; description: string; note: string; fiber: string }>();
   readonly topics = new Set<string>();
   readonly timers = new Map<string, { every: number; due: number }>();
   readonly usage = { tokens: 0, cost: 0 };
@@ -124,7 +127,9 @@ export class AgentRecord {
   turnsBefore = 0;
   /** The forks that the open turn has created, and the one that it has adopted. */
   turnForks: AgentRecord[] = [];
-  adoption: { fork: AgentRecord; state: boolean } | undefined;
+  adoption: { fork: AgentRecord; state: boolean; overwritesFiles: boolean } | undefined;
+  /** In a program's fork, the digest of the files that it started with. */
+  baseFiles: string | undefined;
   entry: Entry;
   /** The next code, until the open turn ends. */
   upgrade: Entry | undefined;

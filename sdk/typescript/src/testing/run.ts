@@ -165,6 +165,7 @@ export class Run implements Transport {
       .sort((a, b) => a.sequence - b.sequence);
     return {
       ...{ name, namespace: "default", fence, input, cancelled: state === "CANCELLING", features: FEATURES, queries },
+      outside_work: [...this.#agent.outsideWork.values()],
       ...{ history, stashes: Object.fromEntries(stashes), open_steps: steps.filter((step) => !hasOutcome(step)).map(view) },
     };
   }
@@ -180,7 +181,7 @@ export class Run implements Transport {
 
   #step(request: StepRequest, isSkipped: boolean): StepView | undefined {
     if (!this.#agent.steps.has(request.name) && this.#crashes(request.name, "before")) return undefined;
-    if ("fork" in request && !this.#agent.steps.has(request.name) && !this.#save()) return undefined;
+    if (("fork" in request || "adopt" in request) && !this.#agent.steps.has(request.name) && !this.#save()) return undefined;
     const patch = request.patch ? !this.#replay.hasOlderHistory(request.name) : undefined;
     const step = begin(this.#world, this.#agent, request, isSkipped ? skippedResult(this.#agent, request) : patch);
     if (request.turn) this.#agent.turnStep = this.#agent.steps.get(request.name);

@@ -145,6 +145,8 @@ export class World {
 
   finish(agent: AgentRecord, state: "COMPLETED" | "FAILED" | "CANCELLED"): void {
     Object.assign(agent, { state, due: undefined });
+    const remaining = [...agent.outsideWork.values()].map(({ description }) => description).join(", ");
+    if (remaining && state !== "COMPLETED") agent.error = `${agent.error}; this work was not stopped and may still run: ${remaining}`;
     for (const other of this.agents.values()) {
       const joins = other.waiting("join").filter(({ action }) => action.agent === agent.name);
       for (const step of joins) this.conclude(other, step, this.joinOutcome(agent));

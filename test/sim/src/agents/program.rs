@@ -264,6 +264,7 @@ impl Program {
             number: self.stash_number + 1,
             state: Payload::of(&(self.position + 1).to_string()),
             keep: Vec::new(),
+            changed_state: false,
             directory: Some(sim.agents.save(&self.directory)),
         }))
     }
@@ -314,6 +315,7 @@ impl Program {
             usage: Default::default(),
             set: Vec::new(),
             send: Vec::from_iter(message.filter(|_| !fails)),
+            outside_work: Vec::new(),
             directory: (!sim.has_bug(Bug::DirectorySavedLate))
                 .then(|| sim.agents.save(&self.directory)),
         }

@@ -44,13 +44,14 @@ pub use manage::{
 pub use mask::{MaskedParts, SecretMask};
 pub use policy::{CancelStepsBody, OnExhausted, StepBackoff, replay_unsupported};
 pub use program::{
-    CompleteBody, EmptyBody, FailBody, HistoryEntry, MethodSchemas, StartBody, StartReply,
-    StashBody, StashReply, StashView, StreamBody, WaitBody,
+    CompleteBody, EmptyBody, FailBody, HistoryEntry, MethodSchemas, OutsideWorkView, StartBody,
+    StartReply, StashBody, StashReply, StashView, StreamBody, WaitBody,
 };
 pub use query::{QueryBody, QueryCall, QueryReply};
 pub use span::Span;
 pub use step::{
-    FinishBody, FinishError, OnCrash, StepBody, StepCall, StepError, StepState, StepUsage, StepView,
+    FinishBody, FinishError, OnCrash, OutsideWorkReport, StepBody, StepCall, StepError, StepState,
+    StepUsage, StepView,
 };
 pub use stream::{STREAM_STATE_HEADER, StreamState};
 pub use task::{

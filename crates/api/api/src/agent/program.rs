@@ -62,9 +62,19 @@ wire! {
         /// Names of the read-only methods that a run has declared.
         #[serde(default)]
         pub queries: Vec<String>,
-        /// The last 50 steps of the latest finished turn if it was cancelled, and up to 4 earlier ones of each interrupted fiber. The program can stop the outside work that they started.
+        /// The work outside Prism that steps have started, and that has not ended.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
-        pub cancelled_steps: Vec<StepView>,
+        pub outside_work: Vec<OutsideWorkView>,
+    }
+
+    /// Unfinished work outside Prism.
+    pub struct OutsideWorkView {
+        /// Identifies the work within the agent.
+        pub key: String,
+        /// The program's note.
+        pub note: String,
+        /// The fiber of the step that last reported the work. After a turn is cancelled, only cleanup steps in such a fiber may run.
+        pub fiber: String,
     }
 
     /// A step whose outcome a replay returns.

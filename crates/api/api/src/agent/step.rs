@@ -164,6 +164,20 @@ wire! {
         /// Messages to send.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub send: Option<Vec<SendAction>>,
+        /// Work outside Prism that the attempt has started, or seen end. Also recorded with an `error`. Needs the feature `turns`.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub outside_work: Option<Vec<OutsideWorkReport>>,
+    }
+
+    /// The start or end of work outside Prism, which the program must stop if it is cancelled.
+    #[request]
+    pub struct OutsideWorkReport {
+        /// Identifies the work within the agent.
+        pub key: String,
+        /// Names the work for people. Omit it to report that the work has ended.
+        pub description: Option<String>,
+        /// What a later process needs to stop the work. It is stored as plain text, so leave out credentials.
+        pub note: Option<String>,
     }
 
     /// The failure of an attempt.

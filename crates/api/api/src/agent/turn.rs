@@ -22,6 +22,10 @@ wire! {
         pub result: Option<Json>,
         /// Why the turn failed.
         pub error: Option<TurnError>,
+        /// Whether the turn has changed the program's state. It then cannot complete with an `adopt`
+        /// that takes a fork's state. Default: `false`.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub changed_state: Option<bool>,
     }
 
     /// The failure of a turn.
@@ -96,6 +100,6 @@ wire! {
 
 /// The error of a cluster whose data format has no turns.
 pub fn turns_unsupported() -> Rejection {
-    let message = "`turn`, `changes` and forks need data format 5; finish upgrading the servers";
+    let message = "`turn`, `changes`, `outside_work` and forks need data format 5; finish upgrading the servers";
     Rejection::new(Reason::Unsupported, message)
 }

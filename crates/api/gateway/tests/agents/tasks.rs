@@ -146,20 +146,21 @@ async fn a_cancelled_task_stops_its_run_and_the_next_task_is_served() {
 }
 
 #[tokio::test]
-async fn a_run_gets_the_steps_of_a_cancelled_turn_until_another_turn_ends() {
+async fn a_run_gets_the_outside_work_that_has_not_ended() {
     let server = server().await;
     let owner = served(&server).await;
-    let (first, second) = (owner.start_task("1").await, owner.start_task("2").await);
-    owner.take_task(&first, 1).await;
-    owner.ask_in_task(&first, "pay").await;
-    let cancel = format!("{}/cancel", task_path(&first));
-    owner.post(&cancel, "").await.ok();
-    let started = owner.as_program(&second, 2, "start", json!({})).await;
-    assert_eq!(started["cancelled_steps"][0]["name"], "calls/pay");
-    owner.take_task(&second, 2).await;
-    owner.end_task(&second, (2, 2), &json!(2)).await;
-    let started = owner.as_program(&second, 2, "start", json!({})).await;
-    assert_eq!(started["cancelled_steps"], Value::Null);
+    let task = owner.start_task("1").await;
+    owner.take_task(&task, 1).await;
+    let name = "calls/order/place";
+    let step = json!({"name": name});
+    owner.as_program(&task, 1, "step", step).await;
+    let started = |key: &str| json!({"key": key, "description": "an order", "note": "42"});
+    let work = [started("a"), started("b"), json!({"key": "a"})];
+    let finish = json!({"name": name, "result": null, "outside_work": work});
+    owner.as_program(&task, 1, "finish", finish).await;
+    let reply = owner.as_program(&task, 1, "start", json!({})).await;
+    let expected = json!([{"key": "b", "note": "42", "fiber": "calls/order"}]);
+    assert_eq!(reply["outside_work"], expected);
 }
 
 #[tokio::test]

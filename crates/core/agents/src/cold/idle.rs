@@ -122,6 +122,8 @@ impl AgentTable {
         records.extend(of_agent(&self.timers, id).cloned().map(Record::Timer));
         let subscriptions = of_agent(&self.subscriptions, id).cloned();
         records.extend(subscriptions.map(Record::Subscription));
+        let work = of_agent(&self.outside_work, id).cloned();
+        records.extend(work.map(Record::OutsideWork));
         records.extend(of_agent(&self.requests, id).cloned().map(Record::Request));
         records.extend(of_agent(&self.turns, id).cloned().map(Record::Turn));
         let archives = of_agent(&self.turn_archives, id).cloned();

@@ -76,7 +76,8 @@ impl Draft<'_> {
             self.refresh_skipped(&mut step);
             return Ok(self.answer_begin(step, begin));
         }
-        self.check_not_cancelled(id, begin.cleanup && step.blocked.is_none())?;
+        let is_cleanup = begin.cleanup && step.blocked.is_none() && self.allows_cleanup(id, name);
+        self.check_not_cancelled(id, is_cleanup)?;
         if step.state == StepState::Waiting || step.is_backing_off(self.now) {
             self.track_receiver(&mut step, begin);
             return Ok(self.answer_begin(step, begin));
@@ -100,7 +101,7 @@ impl Draft<'_> {
             self.withdraw(&mut step);
             return Ok(self.deliver(step));
         }
-        self.check_not_cancelled(id, begin.cleanup)?;
+        self.check_not_cancelled(id, begin.cleanup && self.allows_cleanup(id, name))?;
         if self.holds_steps(id) {
             return Ok(CommandReply::Held);
         }
@@ -110,6 +111,11 @@ impl Draft<'_> {
         if let Some(result) = patch.or(skipped.map(|it| skipped_result(it, step.kind))) {
             step.attempt = u32::from(skipped.is_none());
             self.conclude(&mut step, Ok(result));
+            return Ok(self.deliver(step));
+        }
+        if let Some(refusal) = self.refusal_after_adoption(&step, begin) {
+            step.attempt = 1;
+            self.conclude(&mut step, Err(refusal.into()));
             return Ok(self.deliver(step));
         }
         if step.kind == StepKind::Receive && !begin.options.turn {
@@ -134,6 +140,9 @@ impl Draft<'_> {
 
     pub fn check_not_cancelled(&self, id: AgentId, cleanup: bool) -> Result<()> {
         let agent = self.agent(id);
+        if !cleanup && agent.has_cancelled_turn() {
+            return reject(Reason::Cancelled, "the turn was cancelled");
+        }
         if cleanup || !agent.is_ending() {
             return Ok(());
         }

@@ -1,55 +1,26 @@
 //! Cancels one turn, or the queued message that would start it.
 //!
 //! A cancelled turn is a skipped turn whose work stops at once. Its program need not cooperate,
-//! because its process is replaced.
+//! because its process is replaced. Only outside work needs the program: see `turn_cleanup`.
 
-use std::collections::BTreeMap;
 use std::ops::Bound;
+use std::sync::Arc;
 
-use prism_types::{AgentId, Reason, TimeMs};
+use prism_types::{AgentId, Reason};
 
 use super::journal::fiber_prefix;
+use super::turn_cleanup::belongs_to;
 use super::{Draft, Result, reject};
-use crate::limits::{INTERRUPTED_FIBER_STEPS_KEPT, INTERRUPTED_FIBERS_KEPT, TURN_STEPS_KEPT};
 use crate::task_query::cancelled_error;
 use crate::{
-    AgentPhase, AgentReason, MessageRecord, OpenTurn, Record, RecordKey, StepError, StepRecord,
-    StepState, StepWait,
+    AgentPhase, AgentReason, MessageRecord, OpenTurn, OutsideWork, Record, RecordKey, StepError,
+    StepRecord, StepState, StepWait, TurnCleanup,
 };
 
 /// The error for steps and callers. The code `cancelled` would tell a calling agent that it was
 /// cancelled itself.
-pub(super) fn cancelled_turn_error() -> StepError {
-    StepError::new(Reason::StepFailed, &cancelled_error().message)
-}
-
-/// Selects the steps for a turn's record, from all its steps in the order in which they finished.
-///
-/// The next process needs the steps that led up to each interrupted one, to stop their outside work.
-pub(super) fn kept_steps(mut steps: Vec<StepRecord>, cancelled: Option<TimeMs>) -> Vec<StepRecord> {
-    let mut last = steps.split_off(steps.len().saturating_sub(TURN_STEPS_KEPT));
-    let Some(cancelled) = cancelled else {
-        return last;
-    };
-    let fiber = |step: &StepRecord| step.name.rsplit_once('/').map_or("", |it| it.0).to_owned();
-    let all = steps.iter().chain(&last);
-    let interrupted = all.filter(|step| step.error.is_some() && step.finished >= Some(cancelled));
-    let mut missing = BTreeMap::new();
-    for step in interrupted.rev() {
-        if missing.len() < INTERRUPTED_FIBERS_KEPT {
-            missing.insert(fiber(step), INTERRUPTED_FIBER_STEPS_KEPT);
-        }
-    }
-    let mut kept = Vec::new();
-    for step in steps.into_iter().rev() {
-        if let Some(count) = missing.get_mut(&fiber(&step)).filter(|it| **it > 0) {
-            *count -= 1;
-            kept.push(step);
-        }
-    }
-    kept.reverse();
-    kept.append(&mut last);
-    kept
+pub(super) fn cancelled_turn_error(work: &[Arc<OutsideWork>]) -> StepError {
+    StepError::new(Reason::StepFailed, &cancelled_error(work).message)
 }
 
 impl Draft<'_> {
@@ -87,8 +58,8 @@ impl Draft<'_> {
 
     fn withdraw_message(&mut self, message: &MessageRecord) {
         match message.call {
-            Some(call) => _ = self.reply(message.agent, call, &Err(cancelled_turn_error())),
-            None => self.end_without_turn(message, cancelled_error()),
+            Some(call) => _ = self.reply(message.agent, call, &Err(cancelled_turn_error(&[]))),
+            None => self.end_without_turn(message, cancelled_error(&[])),
         }
         self.remove(RecordKey::Message(message.agent, message.id));
     }
@@ -106,8 +77,10 @@ impl Draft<'_> {
             skipped: false,
             inherited: false,
             cancelled: None,
+            cleanup: None,
         });
         (open.skipped, open.cancelled) = (true, Some(now));
+        open.cleanup = (!self.turn_work(id).is_empty()).then_some(TurnCleanup::Pending);
         self.update_turns(id, |turns| turns.open = Some(open));
         let prefix = fiber_prefix(&self.turn_fiber(id));
         let (inside, outside): (Vec<_>, Vec<_>) = self.open_steps(id).into_iter().partition(|it| {
@@ -116,26 +89,32 @@ impl Draft<'_> {
         if had_begun {
             self.cancel_children(id, open, &inside);
         }
-        self.abandon_waits(id, inside);
         // Other fibers get the grace period, or their interrupted steps would park the agent.
         let must_wait = outside.iter().any(|it| it.state == StepState::Running);
-        self.update_run(id, |run| {
-            run.replace = true;
-            if !must_wait {
-                run.stop_by = Some(now);
-            }
-        });
+        if !must_wait && self.can_clean_up_in_place(id, &inside) {
+            self.begin_turn_cleanup(id);
+        } else {
+            self.update_run(id, |run| {
+                run.replace = true;
+                if !must_wait {
+                    run.stop_by = Some(now);
+                }
+            });
+        }
+        self.abandon_waits(id, inside);
         self.activate_after_cancel(id);
     }
 
     /// Withdraws approvals, jobs and calls now, because a paused agent may not run for a long time.
     /// A running step ends with the process, so an outcome that it still reports is recorded.
     fn abandon_waits(&mut self, id: AgentId, steps: Vec<StepRecord>) {
-        let mut unread = Vec::new();
+        let (work, mut unread) = (self.turn_work(id), Vec::new());
         for mut step in steps {
             let wait = step.wait.clone();
             step.blocked = None;
-            if step.state == StepState::Running {
+            let stops_work = step.cleanup && belongs_to(&work, &step.name);
+            if step.state == StepState::Running || (stops_work && step.state == StepState::Retrying)
+            {
                 self.put_step(step);
                 continue;
             }

@@ -158,6 +158,7 @@ impl Draft<'_> {
                     .messages(id)
                     .map(|message| RecordKey::Message(id, message.id)),
             )
+            .chain((table.outside_work(id)).map(|it| RecordKey::OutsideWork(id, it.key.clone())))
             .chain(table.turns(id).map(|turn| RecordKey::Turn(id, turn.number)))
             .chain(
                 table

@@ -67,6 +67,7 @@ impl Draft<'_> {
         if !too_large {
             self.commit_writes(id, finish)?;
         }
+        self.change_outside_work(&step, &finish.outside_work)?;
         match outcome {
             // The error is probably a held model call's timeout. Prism's own pause must not repeat an effect.
             Err(error)

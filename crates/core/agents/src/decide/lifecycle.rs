@@ -5,6 +5,8 @@ use std::sync::Arc;
 use prism_types::{AgentId, Reason, TimeMs};
 
 use super::{Draft, Result, reject};
+use crate::name::truncate;
+use crate::outside_work::with_remaining_work;
 use crate::{
     AgentCause, AgentPhase, AgentReason, OnCrash, PendingUpgrade, RunEnd, StepRecord, StepState,
     Text, Upgrade,
@@ -23,7 +25,10 @@ impl Draft<'_> {
         )
     }
 
-    pub fn set_phase(&mut self, id: AgentId, phase: AgentPhase, cause: Option<AgentCause>) {
+    pub fn set_phase(&mut self, id: AgentId, phase: AgentPhase, mut cause: Option<AgentCause>) {
+        if let (AgentPhase::Cancelled | AgentPhase::Failed, Some(cause)) = (phase, &mut cause) {
+            cause.message = truncate(&with_remaining_work(&cause.message, &self.outside_work(id)));
+        }
         self.update(id, |agent| {
             agent.phase = phase;
             agent.phase_cause = cause.map(Arc::new);
@@ -72,11 +77,7 @@ impl Draft<'_> {
     /// Parks the agent until an operator decides about the step.
     pub fn block(&mut self, step: &mut StepRecord, reason: AgentReason) {
         if self.is_in_skipped_turn(step) {
-            if !step.state.is_finished() {
-                let error = self.skipped_error(step.agent);
-                self.end_early(step, error);
-            }
-            return;
+            return self.end_skipped_step(step);
         }
         step.blocked = Some(reason);
         self.park(step.agent, blocked_cause(step, reason));

@@ -29,12 +29,12 @@ impl Draft<'_> {
                 ),
             );
         }
-        let run = agent
-            .run
-            .as_ref()
+        let run = (agent.run.as_ref())
             .filter(|run| caller.instance.is_none() || caller.instance == run.instance);
         // A cancelled turn must not end with a result while other fibers use their grace period.
-        let stopping = run.is_none_or(|run| run.stopping) || agent.has_cancelled_turn();
+        let cleans_up = agent.runs_turn_cleanup();
+        let stopping =
+            run.is_none_or(|run| run.stopping) || (agent.has_cancelled_turn() && !cleans_up);
         match (call, agent.phase) {
             (P::Complete { .. } | P::Fail { .. }, _) if agent.is_finished() => {
                 return Ok(CommandReply::Done);
@@ -53,6 +53,14 @@ impl Draft<'_> {
             _ => {}
         }
         self.mark_running(id);
+        if cleans_up && let Some(reply) = self.intercept_in_turn_cleanup(id, call) {
+            return reply;
+        }
+        self.serve_call(id, call)
+    }
+
+    fn serve_call(&mut self, id: AgentId, call: &ProgramCall) -> Result {
+        use ProgramCall as P;
         match call {
             P::Start { methods } => return Ok(self.started(id, methods.as_ref())),
             P::Begin(begin) => return self.begin(id, begin),
@@ -117,7 +125,8 @@ impl Draft<'_> {
     }
 
     pub fn commit_directory(&mut self, id: AgentId, directory: Option<BlobRef>) {
-        if directory.is_some() && !self.has_outdated_run(id) {
+        if let Some(version) = directory.filter(|_| !self.has_outdated_run(id)) {
+            self.rebase_forks(id, version);
             self.update(id, |agent| agent.directory = directory);
         }
     }

@@ -186,7 +186,7 @@ impl Draft<'_> {
         if let Some(&step) = finished.min_by_key(|step| step.sequence) {
             return Ok(CommandReply::Step(step.clone()));
         }
-        let ending = self.agent(id).is_ending();
+        let ending = self.agent(id).is_ending() || self.agent(id).has_cancelled_turn();
         let cancelled = steps.into_iter().find(|step| ending && step.is_final());
         Ok(cancelled
             .cloned()

@@ -76,6 +76,7 @@ impl Draft<'_> {
     pub fn open_run(&mut self, id: AgentId, instance: Option<InstanceId>) {
         // The journal may have been archived when a divergence was accepted.
         self.set_aside_waived_receives(id);
+        self.begin_turn_cleanup(id);
         self.end_skipped_turn(id);
         self.update(id, |agent| {
             agent.fence += 1;
@@ -125,6 +126,9 @@ impl Draft<'_> {
         let end = if is_expendable { &RunEnd::Lost } else { end };
         if let (AgentPhase::Cancelling, RunEnd::Crashed(_)) = (self.agent(id).phase, end) {
             self.end_cleanup(id);
+        }
+        if matches!(end, RunEnd::Crashed(_)) && self.agent(id).turn_cleanup_deadline().is_some() {
+            self.end_turn_cleanup(id);
         }
         self.interrupt_steps(id, end);
         if let (AgentPhase::Active, RunEnd::Crashed(message)) = (self.agent(id).phase, end) {

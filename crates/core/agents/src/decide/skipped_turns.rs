@@ -6,7 +6,11 @@ use prism_types::{AgentId, Reason};
 
 use super::journal::{fiber_prefix, with_prefix};
 use super::{Draft, Result, reject};
-use crate::{MessageRecord, NewStash, OpenTurn, Payload, StepError, StepRecord, Text};
+use crate::outside_work::with_remaining_work;
+use crate::task_query::cancelled_error;
+use crate::{
+    MessageRecord, NewStash, OpenTurn, OutsideWork, Payload, StepError, StepRecord, StepState, Text,
+};
 
 impl Draft<'_> {
     /// Replaces the process, and marks the turn to fail then. Its steps may be archived until that time.
@@ -48,18 +52,33 @@ impl Draft<'_> {
     /// Returns the step's message if the program has not read it.
     pub fn abandon_step(&mut self, mut step: StepRecord) -> Option<Arc<MessageRecord>> {
         let unread = step.message().filter(|_| step.undelivered).cloned();
-        if !step.state.is_finished() {
-            let error = self.skipped_error(step.agent);
-            self.end_early(&mut step, error);
-        }
+        self.end_skipped_step(&mut step);
         step.undelivered = false;
         self.put_step(step);
         unread
     }
 
+    /// Ends a step of a skipped turn, unless it has finished. The caller stores the step.
+    pub fn end_skipped_step(&mut self, step: &mut StepRecord) {
+        if step.state.is_finished() {
+            return;
+        }
+        if self.agent(step.agent).turn_cleanup().is_some() {
+            // The program will read this outcome, and must unwind instead of handling a failure.
+            self.end_early(step, cancelled_error(&[]));
+            (step.state, step.undelivered) = (StepState::Cancelled, false);
+        } else {
+            self.end_early(step, self.skipped_error(step.agent, &[]));
+        }
+    }
+
     /// Fails a skipped turn with the state that it began with. The journal must be in memory.
     pub fn end_skipped_turn(&mut self, id: AgentId) {
-        let Some(open) = self.agent(id).open_turn().filter(|turn| turn.skipped) else {
+        let Some(open) = self
+            .agent(id)
+            .open_turn()
+            .filter(|it| it.skipped && it.cleanup.is_none())
+        else {
             return;
         };
         let (table, fiber) = (self.table, self.turn_fiber(id));
@@ -84,7 +103,8 @@ impl Draft<'_> {
             changes: old.map(|stash| stash.changes.clone()).unwrap_or_default(),
             request: 0,
             keep: Vec::new(),
-            turn: Some(Err(self.skipped_error(id))),
+            changed_state: false,
+            turn: Some(Err(self.skipped_error(id, &self.turn_work(id)))),
             directory: None,
         };
         if self.stash(id, &stash).is_err() {
@@ -93,10 +113,11 @@ impl Draft<'_> {
         self.return_messages(unread);
     }
 
-    pub fn skipped_error(&self, id: AgentId) -> StepError {
-        match self.agent(id).has_cancelled_turn() {
-            true => super::cancelled_turns::cancelled_turn_error(),
-            false => StepError::new(Reason::StepFailed, "an operator skipped the turn"),
+    fn skipped_error(&self, id: AgentId, work: &[Arc<OutsideWork>]) -> StepError {
+        if self.agent(id).has_cancelled_turn() {
+            return super::cancelled_turns::cancelled_turn_error(work);
         }
+        let message = with_remaining_work("an operator skipped the turn", work);
+        StepError::new(Reason::StepFailed, &message)
     }
 }

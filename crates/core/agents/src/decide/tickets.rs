@@ -61,7 +61,9 @@ impl Draft<'_> {
             && !is_held
             && !self.is_family_spent(id)
             && agent.phase == AgentPhase::Active
+            && !agent.has_cancelled_turn()
             && !agent.lost_ticket
+            && agent.adoption().is_none()
             && agent.counts.stashes <= STASHES_MAX
             && agent.files.as_ref().is_none_or(|it| !it.outgrew_quota)
             && self.check_room_for_step(id, crate::StepKind::Local).is_ok()

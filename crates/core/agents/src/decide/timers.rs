@@ -10,7 +10,7 @@ use crate::name::check_name;
 use crate::query::of_agent;
 use crate::{
     AgentPhase, Payload, Record, RecordKey, StepError, StepKind, StepRecord, StepResult, StepState,
-    Text, TimerRecord,
+    Text, TimerRecord, TurnCleanup,
 };
 
 /// The shortest interval at which a timer checks whether an agent without a process needs it.
@@ -67,6 +67,9 @@ impl Draft<'_> {
         let agent = self.agent(id);
         if agent.phase == AgentPhase::Cancelling && agent.due <= self.now {
             self.end_cleanup(id);
+        }
+        if (self.agent(id).turn_cleanup_deadline()).is_some_and(|it| it <= self.now) {
+            self.end_turn_cleanup(id);
         }
         self.cascade(id);
     }
@@ -145,6 +148,9 @@ impl Draft<'_> {
         for id in self.table.active() {
             if self.agent(id).phase == AgentPhase::Cancelling {
                 self.update(id, |agent| agent.due = agent.due.stepped(by));
+            }
+            if let Some(deadline) = self.agent(id).turn_cleanup_deadline() {
+                self.set_turn_cleanup(id, Some(TurnCleanup::Until(deadline.stepped(by))));
             }
             if self.agent(id).instance().is_some() {
                 self.update_run(id, |run| {

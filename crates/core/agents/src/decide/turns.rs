@@ -4,11 +4,10 @@ use std::sync::Arc;
 
 use prism_types::{AgentId, Reason};
 
-use super::cancelled_turns::kept_steps;
 use super::finish::{Outcome, bounded};
 use super::journal::{fiber_prefix, with_prefix};
 use super::{Draft, Result, reject};
-use crate::limits::TURNS_KEPT;
+use crate::limits::{TURN_STEPS_KEPT, TURNS_KEPT};
 use crate::{
     AgentTurns, NewStash, OpenTurn, Payload, Record, RecordKey, StepRecord, Text, TurnArchive,
     TurnRecord,
@@ -51,6 +50,7 @@ impl Draft<'_> {
                 skipped: false,
                 inherited: false,
                 cancelled: None,
+                cleanup: None,
             };
             self.update_turns(id, |turns| _ = turns.open.get_or_insert(turn));
             if step.turn == 0 {
@@ -113,7 +113,7 @@ impl Draft<'_> {
         );
         steps.sort_by_key(|step| step.sequence);
         let step_count = steps.len() as u32;
-        let shown = kept_steps(steps, open.cancelled);
+        let shown = steps.split_off(steps.len().saturating_sub(TURN_STEPS_KEPT));
         if let Some(call) = message.call {
             self.reply(id, call, outcome);
         }
@@ -123,7 +123,7 @@ impl Draft<'_> {
             number: stash.number.max(last + 1),
             sequence: self.next_sequence(id),
             outcome: match open.cancelled {
-                Some(_) => Err(crate::task_query::cancelled_error()),
+                Some(_) => Err(crate::task_query::cancelled_error(&self.turn_work(id))),
                 None => bounded(outcome).and(outcome.clone()),
             },
             started: open.started,
@@ -140,11 +140,11 @@ impl Draft<'_> {
         self.update_turns(id, |turns| {
             (turns.receive, turns.open) = (None, None);
             (turns.last, turns.last_finished) = (record.number, record.finished);
-            turns.last_cancelled = open.cancelled.is_some();
             turns.state_bytes =
                 stash.changes.iter().map(Payload::size).sum::<u64>() + stash.state.size();
         });
         self.put(Record::Turn(Arc::new(record)));
+        self.trim_outside_work(id);
         Ok(())
     }
 

@@ -315,7 +315,8 @@ fn effect_name(call: &ProgramCall) -> Option<&str> {
 
 /// Whether the call is not new, cannot take effect, or is free to leave the recorded path.
 fn is_exempt(table: &AgentTable, agent: &AgentRecord, call: &ProgramCall) -> bool {
-    if agent.is_ending() || agent.run.as_ref().is_none_or(|run| run.stopping) {
+    let is_cancelled = agent.is_ending() || agent.has_cancelled_turn();
+    if is_cancelled || agent.run.as_ref().is_none_or(|run| run.stopping) {
         return true;
     }
     let ProgramCall::Begin(begin) = call else {

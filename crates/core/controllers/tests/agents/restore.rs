@@ -40,6 +40,7 @@ fn add_sleeper(c: &mut TestCluster, n: u128, action: StepAction) {
             usage: Default::default(),
             set: Vec::new(),
             send: Vec::new(),
+            outside_work: Vec::new(),
             directory: None,
         };
         call_as(c, n, ProgramCall::Finish(Box::new(failure)));

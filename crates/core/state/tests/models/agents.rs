@@ -168,6 +168,7 @@ fn start_fork(w: &mut World, original: AgentId) -> (AgentId, Meter) {
         changes: Vec::new(),
         request: 0,
         keep: Vec::new(),
+        changed_state: false,
         turn: Some(Ok(Payload::null())),
         directory: None,
     };
@@ -362,6 +363,7 @@ fn a_step_that_would_park_is_not_repeated_after_it_fails_in_the_pause() {
         usage: Default::default(),
         set: Vec::new(),
         send: Vec::new(),
+        outside_work: Vec::new(),
         directory: None,
     };
     let call = ProgramCall::Finish(Box::new(finish));

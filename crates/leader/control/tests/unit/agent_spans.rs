@@ -115,6 +115,7 @@ impl TracedAgent {
             usage: Default::default(),
             set: Vec::new(),
             send: Vec::new(),
+            outside_work: Vec::new(),
             directory: None,
         }
     }
@@ -144,6 +145,7 @@ impl TracedAgent {
             changes: Default::default(),
             request: 0,
             keep: Vec::new(),
+            changed_state: false,
             turn: Some(Ok(Payload::of("1"))),
             directory: None,
         })));

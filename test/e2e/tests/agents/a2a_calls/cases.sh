@@ -44,7 +44,7 @@ other_namespace() {
 
 # cancelled_turn LANGUAGE
 cancelled_turn() {
-    local program='command: [python3, relay.py], files: [relay.py]' port handle
+    local program='command: [python3, relay.py], files: [relay.py]' port text
     if [ "$1" = python ]; then start_server; else
         "$repo/sdk/typescript/tools/install" .
         start_server --volume="shared=$PWD/outside" --volume="node=/opt/prism-test/node:ro"
@@ -52,15 +52,24 @@ cancelled_turn() {
     fi
     touch peer-ca.pem; serve_type ledger; port=$(context api); port=${port##*:}
     agent token ledger --for caller --as shop | prismctl secret set peer-token
-    for handle in early late; do
-        echo "{agent: $handle, python: none, $program, rights: {}, network: ['host.prism.internal:$port'], secrets: [peer-token],
-            env: {HANDLE: $handle, PEER: 'http://host.prism.internal:$port/a2a/default/ledger'}}" > relay.yaml
-        : > outside/effects; agent deploy relay.yaml; agent send "$handle/a" slow
-        soon says wait effects; agent cancel "$handle/a" --turn
-        # A handle from the program's start needs no further call.
-        [ "$handle" = late ] || soon says FAILED agent turns ledger/a2a:shop:c
-        same "$(agent send "$handle/a" next --wait)" '"booked next"'; same "$(effects)" 'wait book'
+    echo "{agent: relay, python: none, $program, rights: {}, network: ['host.prism.internal:$port'], secrets: [peer-token],
+        env: {PEER: 'http://host.prism.internal:$port/a2a/default/ledger'}}" > relay.yaml
+    agent deploy relay.yaml
+    # The remote context serves the next task only once the first has ended.
+    cancels() {
+        agent cancel "relay/$1" --turn
+        same "$(agent send "relay/$1" next --wait)" '"booked next"'; lacks 'may still run' agent turns "relay/$1" -o json
+    }
+    for text in slow in-step; do
+        : > outside/effects; agent send "relay/$text" "$text"; soon says wait effects
+        cancels "$text"; same "$(effects)" 'wait book'
     done
+    # The process is killed in a long step, so a replay has to create the handle.
+    agent send relay/ask ask; soon says busy whole_log relay/ask; cancels ask
+
+    agent send relay/down ask; soon says busy whole_log relay/down
+    echo refused-token | prismctl secret set peer-token; agent cancel relay/down --turn
+    soon says 'may still run: A2A task' agent turns relay/down -o json
 }
 
 two_clusters() {

@@ -71,6 +71,8 @@ class Ledger(prism.Actor):
         if order == "slow":
             effect("wait")
             prism.sleep("1h")
+        if order == "ask":
+            prism.approval("Book it?")
         effect("book")
         return f"booked {order}"
 

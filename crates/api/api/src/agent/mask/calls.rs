@@ -22,7 +22,10 @@ impl SecretMask {
         let texts: Vec<&mut String> = match call {
             _ if self.is_empty() => return,
             AgentCall::Finish(finish) => {
-                Vec::from_iter(finish.error.iter_mut().flat_map(|error| &mut error.kind))
+                let work = finish.outside_work.iter_mut().flatten();
+                let texts = work.flat_map(|it| it.description.iter_mut().chain(&mut it.note));
+                let kinds = finish.error.iter_mut().flat_map(|error| &mut error.kind);
+                Vec::from_iter(kinds.chain(texts))
             }
             AgentCall::Step(step) => match &mut step.action {
                 Some(Action::Job(spec) | Action::Sweep(spec)) => return self.json_in_place(spec),

@@ -96,18 +96,21 @@ pub mod volumes {
 pub mod workloads {
     pub use crate::handler::workload_lookup::{pinned_image, with_specs};
     pub use crate::routes::admission::{AdmissionMode, VolumeChange};
+    pub use crate::routes::workloads::apply::{commit as commit_apply, replay};
     pub use crate::routes::workloads::change::{
         RollbackHooks, change, deletes_volumes, keep_last_view, removed_view,
     };
+    pub use crate::routes::workloads::edit::{EditTarget, assess_edit};
     pub use crate::routes::workloads::image::resolve as resolve_image;
     pub use crate::routes::workloads::logins::replay_warning as login_replay_warning;
     pub use crate::routes::workloads::network::newly_public;
     pub use crate::routes::workloads::plan::{changes, placeable_spec, rollout, volume_step};
     pub use crate::routes::workloads::preconditions::{check_writer_access, checked_version, lock};
     pub use crate::routes::workloads::prepare::{PreparedApply, apply_quota, parse};
+    pub use crate::routes::workloads::revisions::current_spec;
     pub use crate::routes::workloads::view::{live_view, view};
     pub use crate::routes::workloads::wait::{change_token, check_settled, requested_timeout};
     pub use crate::routes::workloads::{
-        count, detailed_view, explain_pending, list, may_read_spec,
+        count, detailed_view, explain_pending, id_of, list, may_read_spec,
     };
 }

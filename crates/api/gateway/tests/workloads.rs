@@ -3,6 +3,7 @@
 mod allowances;
 pub mod apps;
 mod data_impact;
+mod edits;
 mod instances;
 mod revisions;
 pub mod stacks;

@@ -3,7 +3,7 @@
 use prism_spec::{AppRelease, AppSettings, SpecError};
 use serde_json::{Value, json};
 
-use crate::{entries, invalid, sets_variable};
+use crate::{RouteAddress, entries, invalid, sets_variable};
 
 const DEFAULT_PORT: u16 = 8000;
 
@@ -109,16 +109,7 @@ pub(crate) fn fields(settings: &AppSettings, port: u16, is_private: bool) -> App
 /// Expands `HOST[/PATH]`, where `https://` asks for a certificate.
 fn route(mut entry: Value, port: u16) -> Value {
     if let Some(url) = entry.as_str() {
-        let tls = if url.starts_with("https://") {
-            "auto"
-        } else {
-            "off"
-        };
-        let rest = url
-            .trim_start_matches("https://")
-            .trim_start_matches("http://");
-        let (host, path) = rest.split_once('/').unwrap_or((rest, ""));
-        entry = json!({"host": host, "path": format!("/{path}"), "tls": tls});
+        entry = RouteAddress::parse(url).to_entry();
     }
     if let Some(fields) = entry.as_object_mut() {
         fields.entry("port").or_insert(port.into());

@@ -81,6 +81,6 @@ pub(crate) fn lift_limits(spec: &mut WorkloadSpec) {
 }
 
 /// The mount path of an entry in any of its forms.
-pub(crate) fn mount_path(entry: &Value) -> Option<String> {
+pub fn mount_path(entry: &Value) -> Option<String> {
     Some(VolumePath::parse(entry.as_str().or(entry["at"].as_str())?).at)
 }

@@ -85,6 +85,7 @@ impl TestCluster {
             checked_services: Vec::new(),
             emptied: Vec::new(),
             compose_keys: Default::default(),
+            edits: Default::default(),
         }
     }
 

@@ -153,7 +153,7 @@ pub use sweep::{
 pub use table::{MapTable, TableError, looks_like_table};
 pub use wire::{WireKind, parse_sandbox_wire, parse_schedule_wire, parse_wire, sandbox_to_wire};
 pub use workload::{
-    QueueTarget, RouteLogin, RouteSpec, RouteTls, ScalePolicy, UpdateOrder, UpdatePolicy,
-    WorkloadDraft, WorkloadPolicy, WorkloadSpec, is_workload_view, parse_workload_draft,
-    parse_workload_file, parse_workload_request,
+    QueueTarget, RouteLogin, RouteSpec, RouteTls, ScalePolicy, SettingEdit, UpdateOrder,
+    UpdatePolicy, WorkloadDraft, WorkloadPolicy, WorkloadSpec, is_workload_view,
+    parse_workload_draft, parse_workload_file, parse_workload_request,
 };

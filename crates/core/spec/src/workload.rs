@@ -2,6 +2,7 @@
 
 mod checks;
 mod draft;
+mod edit;
 mod offload;
 mod policy;
 mod route;
@@ -17,6 +18,7 @@ use serde::{Deserialize, Serialize};
 use crate::{InstanceSpec, SpecError, decode, document, wire};
 
 pub use draft::WorkloadDraft;
+pub use edit::SettingEdit;
 pub use policy::{QueueTarget, ScalePolicy, UpdateOrder, UpdatePolicy, WorkloadPolicy};
 pub use route::{RouteLogin, RouteSpec, RouteTls};
 pub use view::is_workload_view;

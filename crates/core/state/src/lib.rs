@@ -198,7 +198,9 @@ pub use schedules::record::{
 pub use stacks::change::StackChange;
 pub use stacks::command::StackCommand;
 pub use stacks::decide::check_stack;
-pub use stacks::record::{ServiceAction, ServiceChange, StackRecord, StackRequest};
+pub use stacks::record::{
+    ServiceAction, ServiceChange, ServiceEditRequest, StackRecord, StackRequest,
+};
 pub use stacks::volumes::StackVolumes;
 pub use state::State;
 pub use templates::change::TemplateChange;

@@ -8,6 +8,7 @@
 mod apps;
 mod background;
 mod cluster_build;
+mod edits;
 mod error;
 mod git;
 mod push;

@@ -111,6 +111,7 @@ pub(super) fn example(op: Op) -> Value {
             json!({"compose": "services:\n  web:\n    image: nginx:${TAG}\n", "env": {"TAG": "1.27"}})
         }
         Op::SecretLink => json!({"vault": "secret/app#password"}),
+        Op::WorkloadEdit | Op::WorkloadEditPlan => json!({"set_env": {"LOG_LEVEL": "debug"}}),
         Op::WorkloadScale => json!({"replicas": 2}),
         Op::WorkloadRollback => json!({"revision": 1}),
         Op::SandboxUpdate => json!({"pause_retention": "24h"}),

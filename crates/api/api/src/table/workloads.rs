@@ -10,7 +10,8 @@ use crate::row::{
 };
 use crate::{
     ExplainView, METRICS_WINDOWS, Page, RevisionView, RollbackBody, ScaleBody, Untyped,
-    WorkloadApplied, WorkloadMetrics, WorkloadPlan, WorkloadView,
+    WorkloadApplied, WorkloadEditBody, WorkloadEditPlan, WorkloadMetrics, WorkloadPlan,
+    WorkloadSource, WorkloadView,
 };
 
 const ONE: &str = "/api/v1/workloads/{name}";
@@ -32,7 +33,8 @@ declare_routes! {
             ORDER,
             CREATED_AFTER,
             CREATED_BEFORE,
-            param("name", ParamKind::Text, "Filter by name"),
+            param("name", ParamKind::Name, "Filter by name"),
+            crate::row::SEARCH,
             param(
                 "state",
                 ParamKind::Choices(&[
@@ -86,6 +88,26 @@ declare_routes! {
         .takes(Payload::Spec("workload"))
         .unaudited()
         .needs_disk();
+
+    /// Change single settings of a workload, an app or a stack's service; later deploys of the app or stack keep them
+    WorkloadEdit(WorkloadEditBody) -> WorkloadApplied =
+        post("/api/v1/workloads/{name}/edit", Noun::Workloads)
+        .query(&[FIT, WITHIN, ACCEPT_DATA_LOSS])
+        .needs_disk()
+        .etag();
+
+    /// Show what an edit would change, without applying it
+    WorkloadEditPlan(WorkloadEditBody) -> WorkloadEditPlan =
+        post("/api/v1/workloads/{name}/edit/plan", Noun::Workloads)
+        .query(&[FIT, WITHIN])
+        .unaudited()
+        .needs_disk()
+        .etag();
+
+    /// Get a workload's app, the stored settings that its next deploy applies, and whether it can be edited
+    WorkloadSourceGet() -> WorkloadSource =
+        get("/api/v1/workloads/{name}/source", Noun::Workloads)
+        .query(&[WITHIN]);
 
     /// List the retained revisions of a workload, newest first
     WorkloadRevisions() -> Page<RevisionView> =

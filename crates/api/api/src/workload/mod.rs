@@ -2,6 +2,7 @@
 
 mod blocked;
 mod change;
+mod edit;
 mod instance;
 mod network;
 mod plan;
@@ -12,6 +13,9 @@ use prism_types::{Labels, Reason, Resources, TimeMs, TokenId, WorkloadId, Worklo
 use serde_json::Value;
 
 pub use change::{RollbackBody, ScaleBody, image_pulling};
+pub use edit::{
+    EditedWorkload, NewMount, NewRoute, WorkloadEditBody, WorkloadEditPlan, WorkloadSource,
+};
 pub use instance::{InstanceView, LastExitView, ReplicaState, SetAsideView};
 pub use network::{CertificateState, CertificateView, ListenerError, RouteView};
 pub use plan::{PlanAction, PlannedNode, PublishedPortView, WorkloadPlan};
@@ -86,6 +90,9 @@ wire! {
         /// `DELETING`, and other fields are outdated.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub unknown_since: Option<TimeMs>,
+        /// The rights that a token needs to change its spec or run commands in it; absent if it needs none.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub required_rights: Option<Vec<prism_types::Right>>,
         /// Name of the owner's token, if known.
         pub owner: Option<String>,
         /// ID of the owner's token.

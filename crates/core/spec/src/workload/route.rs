@@ -83,6 +83,11 @@ impl RouteSpec {
         self.login.filter(|login| *login != RouteLogin::Off)
     }
 
+    /// The host and path as `HOST[/PATH]`.
+    pub fn address(&self) -> String {
+        format!("{}{}", self.host, self.path.trim_end_matches('/'))
+    }
+
     /// Whether both routes have the same host and path.
     pub fn has_address_of(&self, other: &Self) -> bool {
         self.host == other.host && self.path == other.path

@@ -98,7 +98,7 @@ impl WorkloadSpec {
             .map_err(|error| self.error(&error.field, error.message))
     }
 
-    fn error(&self, field: &str, message: String) -> SpecError {
+    pub(super) fn error(&self, field: &str, message: String) -> SpecError {
         let place = TextPosition::default();
         SpecError::new(self.name.as_str(), place, field.to_owned(), message)
     }

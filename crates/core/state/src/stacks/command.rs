@@ -13,6 +13,8 @@ use crate::{Reply, State, Subject};
 pub enum StackCommand {
     /// Creates or updates a stack and all of its workloads, or changes nothing.
     Apply(Box<crate::StackRequest>),
+    /// Changes one service without its Compose file.
+    EditService(Box<crate::ServiceEditRequest>),
     /// Deletes a stack's workloads. Its record and secrets go with the last of them.
     Delete {
         /// The stack's namespace.
@@ -37,6 +39,7 @@ impl AreaCommand for StackCommand {
     fn decide(&self, d: &mut ChangeBuilder<'_>) -> Result<Reply, Rejection> {
         match self {
             Self::Apply(request) => decide::apply(d, request),
+            Self::EditService(request) => decide::edit_service(d, request),
             Self::Delete {
                 namespace,
                 name,
@@ -53,6 +56,10 @@ impl AreaCommand for StackCommand {
     fn audit_subject(&self, _: &State) -> AuditSubject {
         match self {
             Self::Apply(request) => namespace_subject(&request.spec.namespace),
+            Self::EditService(request) => (
+                Subject::Workload(request.id),
+                Some(request.spec.instance.namespace.clone()),
+            ),
             Self::Delete { namespace: of, .. } => namespace_subject(of),
             Self::RecordError { .. } => (Subject::Cluster, None),
         }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use prism_spec::{StackEngine, StackSource, StackSpec};
+use prism_spec::{SettingEdit, StackEngine, StackSource, StackSpec, WorkloadSpec};
 use prism_types::{Id, Name, PublishedPort, TimeMs, WorkloadId};
 use serde::{Deserialize, Serialize};
 
@@ -32,6 +32,9 @@ pub struct StackRecord {
     /// The project, and the storage of its relative binds.
     #[serde(default, skip_serializing_if = "prism_types::is_default")]
     pub files: prism_spec::StackFiles,
+    /// The edits that each deploy repeats on the Compose file, by service. Needs data format 5.
+    #[serde(default, skip_serializing_if = "prism_types::is_default")]
+    pub edits: BTreeMap<String, Vec<SettingEdit>>,
     /// Whether the stack is gone, and the record only locates its data for the next apply.
     #[serde(default, skip_serializing_if = "prism_types::is_default")]
     pub removed: bool,
@@ -64,6 +67,21 @@ pub struct StackRequest {
     pub emptied: Vec<Name>,
     /// The Compose keys that refusals name, by service and workload field.
     pub compose_keys: BTreeMap<String, BTreeMap<&'static str, Vec<String>>>,
+    /// The new [`StackRecord::edits`]. The services of `spec` already include them.
+    pub edits: BTreeMap<String, Vec<SettingEdit>>,
+}
+
+/// The argument of [`crate::StackCommand::EditService`].
+#[derive(Clone, Debug)]
+pub struct ServiceEditRequest {
+    /// The service's workload.
+    pub id: WorkloadId,
+    /// The version of it that was edited.
+    pub expected: crate::ExpectedVersion,
+    /// The edited spec, with resolved image, volumes and secrets.
+    pub spec: WorkloadSpec,
+    /// The service's new entry in [`StackRecord::edits`].
+    pub edits: Vec<SettingEdit>,
 }
 
 /// The effect of an apply on one service.

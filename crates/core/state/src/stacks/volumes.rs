@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use prism_spec::{NamedVolume, StackSpec, is_image_volume_of};
+use prism_spec::{InstanceSpec, NamedVolume, StackSpec, is_image_volume_of};
 use prism_types::{Name, WorkloadId};
 use serde::{Deserialize, Serialize};
 
@@ -65,6 +65,13 @@ impl StackVolumes {
                 .retain(|name| !is_image_volume_of(name, external.name.as_str()));
         }
         new
+    }
+
+    /// Adds the volumes that one service creates.
+    pub(crate) fn add_owned(&mut self, spec: &InstanceSpec) {
+        let owned = spec.attached.volumes.iter().filter(|it| it.size.is_some());
+        self.keys
+            .extend(owned.map(|it| NamedVolume::key(&spec.namespace, &it.name, None)));
     }
 }
 

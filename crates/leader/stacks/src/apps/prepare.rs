@@ -1,5 +1,6 @@
 //! Admits the workloads of an app, and collects the secrets that it needs. Nothing is stored yet.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use prism_api::{AppBody, DataImpactView};
@@ -8,7 +9,7 @@ use prism_gateway::resources::{impact, sandboxes, volumes};
 use prism_gateway::service::{ApiError, ApiRequest, ApiResult, App};
 use prism_spec::{NamedVolume, WorkloadSpec};
 use prism_state::{AppRecord, AppRequest, DataAction, ExpectedVersion, State, WorkloadRecord};
-use prism_types::{Bytes, Id, InstanceId, Reason, WorkloadId};
+use prism_types::{Bytes, Id, InstanceId, Reason, TimeMs, WorkloadId};
 
 use super::edit::BuiltSource;
 use crate::push;
@@ -44,13 +45,26 @@ impl PreparedApp {
         app: &App,
         request: &ApiRequest,
         record: &AppRecord,
+        specs: Vec<(String, WorkloadSpec)>,
+        checked: Vec<(WorkloadId, ExpectedVersion)>,
+    ) -> ApiResult<Self> {
+        Self::with_secrets(app, request, record, specs, checked, &BTreeMap::new()).await
+    }
+
+    /// `pending` has the versions of secrets that a plan assumes, and that the caller stores later.
+    pub(super) async fn with_secrets(
+        app: &App,
+        request: &ApiRequest,
+        record: &AppRecord,
         mut specs: Vec<(String, WorkloadSpec)>,
         checked: Vec<(WorkloadId, ExpectedVersion)>,
+        pending: &BTreeMap<String, TimeMs>,
     ) -> ApiResult<Self> {
         let secrets = addon_secrets(app, record).await?;
         let complete = |s: &State| specs.iter_mut().for_each(|(_, spec)| complete(s, spec));
         app.control.read(complete).await;
-        let (mut workloads, versions) = (Vec::new(), secrets.versions());
+        let (mut workloads, mut versions) = (Vec::new(), secrets.versions());
+        versions.extend(pending.clone());
         for (role, spec) in specs {
             let is_main = spec.name == record.name;
             let prepared = PreparedApply::for_service(app, request, spec, &versions).await;
@@ -187,11 +201,15 @@ fn complete(state: &State, spec: &mut WorkloadSpec) {
         .instance
         .labels
         .contains_key(prism_spec::APP_ORIGIN_LABEL);
-    let image = images::current_image(state, spec).filter(|_| is_addon);
-    let instance = Arc::make_mut(&mut spec.instance);
-    if let Some(image) = image {
-        instance.set_resolved_image(image);
+    if let Some(image) = images::current_image(state, spec).filter(|_| is_addon) {
+        Arc::make_mut(&mut spec.instance).set_resolved_image(image);
     }
+    limit_to_quota(state, spec);
+}
+
+/// Gives the instances and the volumes without a size the limits that the namespace's quota requires.
+pub(crate) fn limit_to_quota(state: &State, spec: &mut WorkloadSpec) {
+    let instance = Arc::make_mut(&mut spec.instance);
     let quota = state
         .namespace(&instance.namespace)
         .map(|it| it.quota)

@@ -4,6 +4,7 @@
 mod apply;
 mod binds;
 mod build;
+pub(crate) mod edits;
 mod export;
 pub(crate) mod images;
 mod load;
@@ -44,6 +45,7 @@ pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<
         let mut sent = prism_federation::listed_stacks(s, &filter);
         let mut all: Vec<_> = s
             .stacks()
+            .filter(|it| filter.search.matches(it.name.as_str(), None))
             .filter(|it| filter.matches(&view::labels(s, it), &it.namespace))
             .map(|it| (position(it), Some(it)))
             .chain(sent.keys().map(|key| (key.clone(), None)))

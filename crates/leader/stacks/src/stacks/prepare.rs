@@ -13,6 +13,7 @@ use prism_stack::ServiceKeys;
 use prism_state::{StackRequest, State, check_stack};
 use prism_types::{Id, Name, NodeId, TimeMs};
 
+use super::edits::{self, StackEdits};
 use super::load::LoadedStack;
 use super::{quota, selection};
 use crate::error::about_service;
@@ -34,6 +35,7 @@ pub(super) struct PreparedStack {
     /// The workloads that get empty storage in place of lost or removed data.
     emptied: Vec<Name>,
     service_keys: BTreeMap<String, ServiceKeys>,
+    edits: StackEdits,
     seed: Id,
 }
 
@@ -52,6 +54,8 @@ impl PreparedStack {
             followed_ref,
         } = loaded;
         let (mut header, mut secrets) = (translation.spec, SecretWrites::default());
+        let repeat = |s: &State| edits::repeat(s, &mut header, &selected, &mut warnings);
+        let edits = app.control.read(repeat).await?;
         warnings.extend(app.control.read(|s| quota::enforce(s, &mut header)).await?);
         let assumed = |s: &State| super::binds::origin::assumed_match(s, body, &header);
         warnings.extend(app.control.read(assumed).await);
@@ -88,6 +92,7 @@ impl PreparedStack {
             moved_paths: binds.moved_paths,
             missing_binds: binds.host.missing,
             service_keys: translation.service_keys,
+            edits,
             seed: Id::new(ms, entropy),
         };
         app.control.read(|s| prepared.place_volumes(s)).await?;
@@ -217,6 +222,7 @@ impl PreparedStack {
                 .map(|(name, it)| (name.clone(), it.by_field()))
                 .collect(),
             emptied: self.emptied.clone(),
+            edits: self.edits.clone(),
             ..state_request(spec, self.seed)
         }
     }
@@ -288,6 +294,7 @@ fn state_request(spec: StackSpec, seed: Id) -> StackRequest {
         checked_services: Vec::new(),
         emptied: Vec::new(),
         compose_keys: BTreeMap::new(),
+        edits: BTreeMap::new(),
     }
 }
 

@@ -17,17 +17,27 @@ pub(crate) async fn apply(app: &App, request: &ApiRequest) -> ApiResult<Response
     if let Some(applied) = replay(app, request).await? {
         return respond(&applied);
     }
-    let mut prepared = PreparedApply::new(app, request).await?;
+    let prepared = PreparedApply::new(app, request).await?;
     let instance = &prepared.spec.instance;
     let trees = instance.tree_digests();
     if prepared.skipped_at.is_none() {
         let (namespace, wait) = (&instance.namespace, contents::COPY_WAIT);
         contents::replicate(app, &request.effect, namespace, &trees, wait).await?;
     }
-    let _lock = preconditions::lock(app, &instance.namespace, &prepared.spec.name).await;
+    respond(&commit(app, request, prepared).await?)
+}
+
+/// Checks the conditions and the effects on data, creates the volumes and stores the spec.
+pub async fn commit(
+    app: &App,
+    request: &ApiRequest,
+    mut prepared: PreparedApply,
+) -> ApiResult<WorkloadApplied> {
+    let spec = &prepared.spec;
+    let _lock = preconditions::lock(app, &spec.instance.namespace, &spec.name).await;
     // Other requests, including an earlier attempt of this one, may have finished during the pull.
     if let Some(applied) = replay(app, request).await? {
-        return respond(&applied);
+        return Ok(applied);
     }
     let check = |s: &State| {
         let expected = prepared.authorize(s, request)?;
@@ -68,11 +78,11 @@ pub(crate) async fn apply(app: &App, request: &ApiRequest) -> ApiResult<Response
     applied.warnings.extend(files.warnings);
     applied.warnings.extend(DataImpactView::lines(&data_impact));
     applied.data_impact = data_impact;
-    respond(&applied)
+    Ok(applied)
 }
 
 /// The result of an earlier request with the same idempotency key.
-pub(super) async fn replay(app: &App, request: &ApiRequest) -> ApiResult<Option<WorkloadApplied>> {
+pub async fn replay(app: &App, request: &ApiRequest) -> ApiResult<Option<WorkloadApplied>> {
     let (Some(key), now) = (&request.key, app.control.now()) else {
         return Ok(None);
     };
@@ -92,7 +102,11 @@ pub(super) async fn replay(app: &App, request: &ApiRequest) -> ApiResult<Option<
         && applied.changed
         && applied.revision == 1
         && key_used == Some(applied.workload.created);
-    if applied.changed && matches!(request.route.op, Op::WorkloadApply | Op::WorkloadRollback) {
+    let sets_routes = matches!(
+        request.route.op,
+        Op::WorkloadApply | Op::WorkloadEdit | Op::WorkloadRollback
+    );
+    if applied.changed && sets_routes {
         let warning = logins::replay_warning(&app.control, &[applied.workload.id]).await;
         applied.warnings.extend(warning);
     }

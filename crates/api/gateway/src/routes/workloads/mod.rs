@@ -1,7 +1,8 @@
 //! Handlers for `/workloads`. A name refers to the request's namespace, as for secrets and volumes.
 
-mod apply;
+pub(crate) mod apply;
 pub(crate) mod change;
+pub(crate) mod edit;
 pub(crate) mod explain;
 pub(crate) mod handlers;
 mod host_ports;
@@ -51,14 +52,36 @@ pub(crate) fn state_of(state: &State, workload: &WorkloadRecord) -> WorkloadStat
     status::summarize(state, workload).state
 }
 
-/// The state and the cause, if the workload does not run again until someone changes it or its data.
-pub(crate) fn halt_of(state: &State, workload: &WorkloadRecord) -> Option<(WorkloadState, String)> {
-    let summary = status::summarize(state, workload);
-    if summary.state != WorkloadState::Failed && status::awaited_data(state, workload).is_none() {
-        return None;
-    }
-    let (_, _, message) = view::diagnose_workload(state, workload, &summary);
-    Some((summary.state, message.unwrap_or_default()))
+/// The state and a function for the cause, if the workload fails or its last rollout was undone.
+pub(crate) fn problem_of<'a>(
+    state: &'a State,
+    workload: &'a WorkloadRecord,
+) -> Option<(&'static str, impl FnOnce() -> String + 'a)> {
+    use prism_types::RolloutPhase::{RolledBack, RollingBack};
+
+    let (summary, rollout) = (status::summarize(state, workload), &workload.rollout);
+    let is_failing = matches!(
+        summary.state,
+        WorkloadState::Failed | WorkloadState::Degraded
+    );
+    let is_undone = matches!(rollout.phase, RollingBack | RolledBack)
+        && !workload.stopped
+        && !workload.deleting;
+    let undone = rollout
+        .failure
+        .as_ref()
+        .filter(|_| is_undone && !is_failing);
+    let status = match undone {
+        Some(_) => rollout.phase.as_str(),
+        None => is_failing.then(|| summary.state.as_str())?,
+    };
+    let cause = move || match undone {
+        Some(failure) => format!("revision {} failed: {}", failure.revision, failure.message),
+        None => view::diagnose_workload(state, workload, &summary)
+            .2
+            .unwrap_or_default(),
+    };
+    Some((status, cause))
 }
 
 fn with_id(state: &State, text: &str, visibility: &Visibility) -> Option<WorkloadId> {
@@ -69,7 +92,7 @@ fn with_id(state: &State, text: &str, visibility: &Visibility) -> Option<Workloa
 }
 
 /// The workload in the request's path.
-pub(crate) async fn id_of(app: &App, request: &ApiRequest) -> ApiResult<WorkloadId> {
+pub async fn id_of(app: &App, request: &ApiRequest) -> ApiResult<WorkloadId> {
     // A wait that outlives its leader is pinned to an `id`.
     let text = request.param("id").or_else(|_| request.param("name"))?;
     let visibility = request.visibility();
@@ -162,6 +185,7 @@ pub async fn list(
                 filter.created.contains(Some(w.created)) && filter.matches_owner(s, w.id.0)
             })
             .filter(|(w, _)| name.is_none_or(|name| name == w.name.as_str()))
+            .filter(|(w, _)| filter.search.matches(w.name.as_str(), w.id.0))
             .map(|(w, _)| w.id)
             .filter(|id| is_next(*id))
             .collect();
@@ -171,6 +195,7 @@ pub async fn list(
         let has_state = |w: &WorkloadView| request.query.matches_state(w.status.as_str());
         let sent = elsewhere(s, &filter)
             .into_iter()
+            .filter(|w| filter.search.matches(&w.name, w.id.0))
             .filter(|w| is_next(w.id) && name.is_none_or(|name| name == w.name) && has_state(w));
         ids.into_iter()
             .filter_map(|id| live_view(app, s, id, 0))

@@ -7,10 +7,12 @@ use prism_spec::{
     Attachments, ImageRef, InstanceSpec, IsolationSpec, WorkloadSpec, parse_workload_request,
 };
 use prism_state::{
-    Command, ExpectedVersion, Proposal, Reply, State, WorkloadCommand, WorkloadRecord,
+    Command, ExpectedVersion, Proposal, Reply, ServiceEditRequest, StackCommand, State,
+    WorkloadCommand, WorkloadRecord,
 };
 use prism_types::{Bytes, NodeId, Noun, Reason, TimeMs, Verb, WorkloadId};
 
+use super::edit::EditOrigin;
 use super::{image, preconditions, revisions};
 use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
@@ -40,10 +42,12 @@ pub struct PreparedApply {
     pub(crate) warnings: Vec<String>,
     /// Names the nodes that a new login would not reach.
     pub login_warning: Option<String>,
+    /// Set if `spec` is an edit of the workload's own spec.
+    pub(super) edit: Option<EditOrigin>,
 }
 
 impl PreparedApply {
-    fn unchecked(app: &App, request: &ApiRequest, spec: WorkloadSpec) -> Self {
+    pub(super) fn unchecked(app: &App, request: &ApiRequest, spec: WorkloadSpec) -> Self {
         let (ms, entropy) = app.control.new_id_parts();
         Self {
             new_id: WorkloadId::new(ms, entropy),
@@ -55,6 +59,7 @@ impl PreparedApply {
             volume_node: None,
             warnings: Vec::new(),
             login_warning: None,
+            edit: None,
         }
     }
 
@@ -67,12 +72,20 @@ impl PreparedApply {
     ) -> ApiResult<Self> {
         let mut prepared = Self::unchecked(app, request, spec);
         prepared.stopped.get_or_insert(false);
-        app.control
-            .read(|s| prepared.check_rights(s, request))
-            .await?;
-        prepared.resolve(app, request, new_secrets).await?;
-        prepared.admit(app, request, AdmissionMode::DryRun).await?;
-        Ok(prepared)
+        prepared.check_derived(app, request, new_secrets).await
+    }
+
+    /// Admits a spec that the server has built, instead of parsing it from the request.
+    pub(super) async fn check_derived(
+        mut self,
+        app: &App,
+        request: &ApiRequest,
+        new_secrets: &BTreeMap<String, TimeMs>,
+    ) -> ApiResult<Self> {
+        app.control.read(|s| self.check_rights(s, request)).await?;
+        self.resolve(app, request, new_secrets).await?;
+        self.admit(app, request, AdmissionMode::DryRun).await?;
+        Ok(self)
     }
 
     pub(super) async fn new(app: &App, request: &ApiRequest) -> ApiResult<Self> {
@@ -329,10 +342,24 @@ impl PreparedApply {
     }
 
     pub(super) fn command(&self, expected: Option<ExpectedVersion>) -> Command {
+        if let Some(EditOrigin {
+            id,
+            version,
+            kept: Some(edits),
+        }) = &self.edit
+        {
+            return Command::Stack(StackCommand::EditService(Box::new(ServiceEditRequest {
+                id: *id,
+                expected: *version,
+                spec: self.spec.clone(),
+                edits: edits.clone(),
+            })));
+        }
+        let edited = self.edit.as_ref().map(|it| it.version);
         Command::Workload(WorkloadCommand::Apply {
             id: self.new_id,
             spec: Arc::new(self.spec.clone()),
-            expected: self.skipped_at.or(expected),
+            expected: self.skipped_at.or(edited).or(expected),
             stopped: self.stopped,
         })
     }

@@ -29,7 +29,7 @@ pub(super) fn spec_of(workload: &WorkloadRecord, revision: &RevisionRecord) -> W
 }
 
 /// The spec whose apply changes nothing.
-pub(crate) fn current_spec(state: &State, id: WorkloadId) -> Option<WorkloadSpec> {
+pub fn current_spec(state: &State, id: WorkloadId) -> Option<WorkloadSpec> {
     let workload = state.workload(id)?;
     Some(WorkloadSpec {
         revision_id: workload.revision_id.clone(),

@@ -37,6 +37,9 @@ pub(super) fn view_with(state: &State, id: WorkloadId, limit: usize) -> Option<W
         namespace: record.namespace.to_string(),
         cluster: None,
         unknown_since: None,
+        required_rights: prism_state::AccessNeeds::of_instance(spec)
+            .with_policy(&record.policy)
+            .ungranted(state),
         owner: state.owner(id.0).map(|by| by.name.to_string()),
         owner_token: state.owner(id.0).map(|by| by.token),
         kind: spec.kind.name().to_owned(),

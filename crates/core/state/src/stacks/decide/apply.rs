@@ -34,7 +34,10 @@ pub(crate) fn apply(d: &mut ChangeBuilder<'_>, request: &StackRequest) -> Result
             secrets.insert(name.clone());
         }
     }
+    let mut edits = request.edits.clone();
+    edits.retain(|service, all| services.contains_key(service) && !all.is_empty());
     let mut new = StackRecord {
+        edits,
         name: spec.name.clone(),
         namespace: spec.namespace.clone(),
         engine: spec.engine,

@@ -2,6 +2,7 @@
 
 pub(crate) mod apply;
 mod check;
+mod edit;
 
 use prism_types::{Name, Reason, Rejection};
 
@@ -11,6 +12,7 @@ use crate::{DataFormat, Reply, StackChange, StackRecord, State, Subject, Workloa
 
 pub(crate) use apply::apply;
 pub use check::check_stack;
+pub(crate) use edit::edit_service;
 
 /// Maximum number of characters kept of a redeploy's error.
 const ERROR_MAX: usize = 4_000;
@@ -28,6 +30,7 @@ pub(crate) fn delete(
         emit(d, old, "stack.deleting", &message);
         let mut record = StackRecord {
             deleting: true,
+            edits: Default::default(),
             files: match volumes {
                 true => prism_spec::StackFiles::default(),
                 false => old.files.clone(),

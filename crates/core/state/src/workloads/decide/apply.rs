@@ -57,6 +57,16 @@ pub(crate) fn apply_service(
     create_or_update(d, id, spec, None, Some(false), has_lost_data)
 }
 
+/// Applies an edit of a stack's service. A service that does not run is not started.
+pub(crate) fn edit_service(
+    d: &mut ChangeBuilder<'_>,
+    id: WorkloadId,
+    spec: &WorkloadSpec,
+    expected: ExpectedVersion,
+) -> Result<Reply, WorkloadRefusal> {
+    create_or_update(d, id, spec, Some(expected), None, false)
+}
+
 fn create_or_update(
     d: &mut ChangeBuilder<'_>,
     id: WorkloadId,
@@ -92,7 +102,8 @@ fn create_or_update(
     if new != *old {
         announce(d, &new, "workload.updated");
     }
-    if spec.instance.service.stack.is_some() && new.revision == old.revision {
+    let starts_service = spec.instance.service.stack.is_some() && stopped == Some(false);
+    if starts_service && new.revision == old.revision {
         if has_lost_data && new.policy.one_shot && old.rollout.phase == RolloutPhase::Complete {
             change::start_again(d, &mut new, "because data that it depends on was lost")?;
         } else {

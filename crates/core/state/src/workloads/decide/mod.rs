@@ -27,7 +27,7 @@ use crate::decide::draft::ChangeBuilder;
 use crate::{Reply, RevisionRecord, State, Subject, WorkloadRecord, WorkloadRecordChange};
 
 pub(crate) use addresses::assign_missing_addresses;
-pub(crate) use apply::{apply, apply_process, apply_service};
+pub(crate) use apply::{apply, apply_process, apply_service, edit_service};
 pub(crate) use change::{autoscale, change};
 pub(crate) use overlay::WorkloadOverlay;
 pub(crate) use refusal::WorkloadRefusal;

@@ -1,22 +1,16 @@
 // Stacks from a pasted file and from Git.
 
-import { execFileSync } from "node:child_process";
-import fs from "node:fs";
+import assert from "node:assert/strict";
 
 import { browserTest, server } from "../support/fixture.js";
+import { commit } from "../support/git.js";
 import { loadBusybox } from "../support/image.js";
 
 /** Commits a Compose file with one service, and returns the abbreviated commit ID. */
 function commitService(repository, service) {
-  const options = { cwd: repository, env: { PATH: process.env.PATH }, encoding: "utf8" };
-  const git = (...args) => execFileSync("git", ["-c", "user.name=test", "-c", "user.email=test@example.com", ...args], options);
-  fs.mkdirSync(repository, { recursive: true });
-  const definition = { image: "tools", command: ["/busybox", "sleep", "600"], stop_signal: "SIGKILL" };
-  fs.writeFileSync(`${repository}/compose.yaml`, JSON.stringify({ services: { [service]: definition } }));
-  git("init", "--quiet");
-  git("add", ".");
-  git("commit", "--message", service);
-  return git("rev-parse", "HEAD").slice(0, 12);
+  const command = ["/busybox", "sh", "-c", 'echo "mode $$MODE"; test "$$MODE" != broken && exec /busybox sleep 600'];
+  const definition = { image: "tools", command, stop_signal: "SIGKILL", "x-prism": { update: { min_healthy: "500ms" } } };
+  return commit(repository, { "compose.yaml": JSON.stringify({ services: { [service]: definition } }) });
 }
 
 browserTest("a pasted Compose file becomes a stack, which can be deleted", async (tab) => {
@@ -34,7 +28,7 @@ browserTest("a pasted Compose file becomes a stack, which can be deleted", async
   await server.waitFor("/stacks", ({ items }) => items.length === 0);
 });
 
-browserTest("a stack from Git is redeployed at its latest commit", async (tab) => {
+browserTest("a stack from Git is redeployed at its latest commit, and keeps the edits that worked", async (tab) => {
   await loadBusybox(server, "tools");
   const repository = `${server.directory}/repository`;
   const first = commitService(repository, "reader");
@@ -45,6 +39,22 @@ browserTest("a stack from Git is redeployed at its latest commit", async (tab) =
   await tab.confirm("Redeploy");
   await tab.see(".facts", second);
   await tab.row("writer").getByText("Running").waitFor();
+
+  for (const [label, value] of [["New value", "edited"], ["MODE", "broken"]]) {
+    await server.api("/stacks/library?wait=20s");
+    await tab.follow("Edit", tab.row("writer"));
+    if (label === "New value") await tab.fill("New name", "MODE");
+    await tab.fill(label, value);
+    await tab.press("Review");
+    await tab.press("Apply");
+    await tab.see("#overrides", "env.MODE");
+    await tab.follow("library");
+  }
+  await tab.see("#failure pre", "mode broken");
+  await tab.see("#failure", "has rolled back");
+  await tab.inspect("stack-failed");
+  await tab.confirm("Redeploy");
+  assert.deepEqual((await server.api("/workloads/library-writer")).spec.env, { MODE: "edited" });
   await tab.confirm("Delete");
   await server.waitFor("/stacks", ({ items }) => items.length === 0);
 });

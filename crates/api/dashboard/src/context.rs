@@ -1,6 +1,6 @@
 //! The context of one request: its user, address and time zone.
 
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use axum::extract::{FromRequestParts, RawPathParams};
 use axum::http::header::{ACCEPT, COOKIE};
@@ -12,7 +12,7 @@ use prism_api::{CallerView, Op, routes};
 use prism_frontend::ApiConnection;
 use prism_types::{Name, TimeMs};
 
-use crate::auth::{BasePath, Session};
+use crate::auth::{BasePath, BrowserHost, Session};
 use crate::urls::Location;
 use crate::{PageError, format};
 
@@ -32,6 +32,7 @@ struct RequestState {
     connection: Option<ApiConnection>,
     caller: CallerView,
     location: Location,
+    host: String,
     params: Vec<(String, String)>,
     time_zone: TimeZone,
     now: TimeMs,
@@ -39,6 +40,7 @@ struct RequestState {
     namespaces: Vec<Name>,
     /// The trace of the last API request that had one.
     trace_id: Arc<Mutex<Option<HeaderValue>>>,
+    filter_problem: OnceLock<String>,
 }
 
 impl PageContext {
@@ -54,6 +56,7 @@ impl PageContext {
             connection: Some(session.api.clone()),
             caller: session.caller.clone(),
             location: Location::new(&head.extensions.get::<BasePath>()?.0, &head.uri),
+            host: head.extensions.get::<BrowserHost>()?.0.clone(),
             params: params
                 .iter()
                 .flatten()
@@ -64,6 +67,7 @@ impl PageContext {
             is_navigation: accept.is_some_and(|types| types.contains("text/html")),
             namespaces: Vec::new(),
             trace_id: Arc::default(),
+            filter_problem: OnceLock::new(),
         }));
         if cx.is_navigation() {
             let namespaces = cx.list_namespaces().await;
@@ -110,6 +114,11 @@ impl PageContext {
         &self.0.location
     }
 
+    /// The host name in the browser's address bar.
+    pub(crate) fn host(&self) -> &str {
+        &self.0.host
+    }
+
     pub(crate) fn menu_namespaces(&self) -> &[Name] {
         &self.0.namespaces
     }
@@ -125,9 +134,13 @@ impl PageContext {
         found.map_or("", |(_, value)| value.as_str())
     }
 
-    /// Whether to offer an operation. The API checks it again.
-    pub(crate) fn can(&self, op: Op) -> bool {
-        self.0.caller.may(op)
+    /// Records why the API refused a filter, for the page to show above its empty list.
+    pub(crate) fn report_filter_problem(&self, message: String) {
+        self.0.filter_problem.get_or_init(|| message);
+    }
+
+    pub(crate) fn filter_problem(&self) -> Option<&str> {
+        self.0.filter_problem.get().map(String::as_str)
     }
 
     pub(crate) fn now(&self) -> TimeMs {
@@ -185,17 +198,23 @@ impl PageContext {
                 ..prism_api::Described::sample()
             },
             location: Location::new("/prism", &uri.parse().unwrap()),
+            host: "prism.example".to_owned(),
             params: Vec::new(),
             time_zone: TimeZone::UTC,
             now: TimeMs(1_800_000_000_000),
             is_navigation: true,
             namespaces: Vec::new(),
             trace_id: Arc::default(),
+            filter_problem: OnceLock::new(),
         }))
     }
 
-    pub(crate) fn with_role(mut self, role: prism_api::Role) -> Self {
-        Arc::make_mut(&mut self.0).caller.role = role;
+    pub(crate) fn with_role(self, role: prism_api::Role) -> Self {
+        self.with_caller(|caller| caller.role = role)
+    }
+
+    pub(crate) fn with_caller(mut self, change: impl FnOnce(&mut CallerView)) -> Self {
+        change(&mut Arc::make_mut(&mut self.0).caller);
         self
     }
 }

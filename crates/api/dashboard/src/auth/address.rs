@@ -18,6 +18,8 @@ pub(super) struct Address {
     /// Distinguishes the cookies of clusters that share a host.
     pub(super) port: Option<u16>,
     pub(super) is_https: bool,
+    /// The host name or IP address, without brackets.
+    pub(super) host: String,
     origin: String,
     public_origin: Option<String>,
 }
@@ -48,6 +50,11 @@ impl Address {
                 .or(own.as_ref())
                 .and_then(Url::port),
             is_https,
+            host: own
+                .as_ref()
+                .and_then(Url::host_str)
+                .unwrap_or("localhost")
+                .replace(['[', ']'], ""),
             origin: own.map_or("an unknown host".to_owned(), |url| {
                 url.origin().ascii_serialization()
             }),

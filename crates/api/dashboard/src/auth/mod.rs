@@ -38,6 +38,10 @@ use session_path::SessionPath;
 #[derive(Clone, Debug)]
 pub(crate) struct BasePath(pub String);
 
+/// The host name under which the browser reaches the dashboard.
+#[derive(Clone, Debug)]
+pub(crate) struct BrowserHost(pub String);
+
 /// Requires a session for everything in `pages` except assets.
 pub(crate) fn protect(pages: Router, public_url: Option<PublicUrl>) -> Arc<dyn Frontend> {
     // Converts the handlers to services once instead of for every request.
@@ -89,6 +93,7 @@ impl Frontend for AuthGuard {
         }
         let address = Address::of(&head.headers, self.public_url.as_ref(), tls);
         head.extensions.insert(BasePath(address.base.clone()));
+        head.extensions.insert(BrowserHost(address.host.clone()));
         let incoming = IncomingRequest {
             head,
             address,

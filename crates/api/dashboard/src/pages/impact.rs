@@ -13,7 +13,7 @@ use crate::{FormData, PageContext, PageError, PageResult};
 /// The form field and API parameter that accepts a loss.
 pub(super) const ACCEPT: &str = "accept_data_loss";
 /// The fields of all forms that can ask for consent.
-const REPEATED_FIELDS: [&str; 3] = ["revision", "replicas", "minutes"];
+const REPEATED_FIELDS: [&str; 4] = ["revision", "etag", "replicas", "minutes"];
 
 pub(crate) fn routes() -> Router {
     Router::new().route("/ui/data-impact", get(preview))

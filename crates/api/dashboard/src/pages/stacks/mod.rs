@@ -46,7 +46,7 @@ async fn logs(cx: PageContext) -> PageResult {
 
 async fn list(cx: PageContext) -> PageResult {
     let page: Page<StackView> = routes::StackList
-        .forward(&cx, &["label"])
+        .forward(&cx, &["search", "label"])
         .paged(&cx)
         .call(&cx)
         .await?;
@@ -60,7 +60,11 @@ async fn list(cx: PageContext) -> PageResult {
         Column::wide("Message").secondary(),
     ];
     let mut table = Table::new(&cx, "Stacks", columns)
-        .filters(Filters::new(&cx).search("label", "Label (key=value)"))
+        .filters(
+            Filters::new(&cx)
+                .search("search", "Name")
+                .search("label", "Label (key=value)"),
+        )
         .empty("No stacks found. Submit a Compose file to create one.")
         .next(page.next);
     for stack in &page.items {

@@ -1,7 +1,8 @@
 //! Scales, stops, starts, restarts, rolls back and deletes workloads.
 
 use askama::Template;
-use prism_api::{RollbackBody, ScaleBody, WorkloadApplied, routes};
+use axum::http::StatusCode;
+use prism_api::{RollbackBody, ScaleBody, WorkloadApplied, WorkloadEditBody, WorkloadTag, routes};
 
 use super::workload_url;
 use crate::api::PageRequest;
@@ -18,7 +19,7 @@ struct WarningsPage {
 
 pub(super) async fn change(cx: PageContext, form: FormData) -> PageResult {
     let name = cx.param("name");
-    let call = match cx.param("action") {
+    let mut call = match cx.param("action") {
         "start" => routes::WorkloadStart.at(name).untyped(),
         "stop" => routes::WorkloadStop.at(name).untyped(),
         "restart" => routes::WorkloadRestart.at(name).untyped(),
@@ -34,8 +35,18 @@ pub(super) async fn change(cx: PageContext, form: FormData) -> PageResult {
                 revision: Some(form.parse("revision")?),
             })
             .untyped(),
+        "forget" => routes::WorkloadEdit
+            .at(name)
+            .json(&WorkloadEditBody {
+                forget_overrides: Some(true),
+                ..WorkloadEditBody::default()
+            })
+            .untyped(),
         _ => return Err(PageError::not_found("Workloads have no such action.")),
     };
+    if let Some(tag) = form.optional::<WorkloadTag>("etag")? {
+        call = call.header("if-match", tag.to_string());
+    }
     let applied: WorkloadApplied = match call
         .query(ACCEPT, form.get(ACCEPT))
         .returning()
@@ -43,6 +54,12 @@ pub(super) async fn change(cx: PageContext, form: FormData) -> PageResult {
         .await
     {
         Ok(applied) => applied,
+        Err(error) if error.status == StatusCode::PRECONDITION_FAILED => {
+            let message = format!(
+                "workload {name} was changed after its page was shown, so nothing was done; open the page again"
+            );
+            return Err(PageError { message, ..error });
+        }
         Err(error) => return ask_consent(&cx, &form, ("/ui/workloads", name), error),
     };
     finish_change(

@@ -76,6 +76,12 @@ pub(crate) fn labels(labels: &Labels) -> String {
     format::join(labels.iter().map(|(key, value)| format!("{key}={value}")))
 }
 
+/// Shortens a commit's ID, and keeps the mark of uncommitted changes.
+pub(crate) fn commit(commit: &str) -> String {
+    let id = commit.trim_end_matches("-dirty");
+    format!("{id:.12}{}", &commit[id.len()..])
+}
+
 /// An image reference without its digest.
 pub(crate) fn image_name(reference: &str) -> &str {
     reference

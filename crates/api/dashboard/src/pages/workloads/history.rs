@@ -1,18 +1,19 @@
 //! The table of a workload's revisions.
 
-use prism_api::{FieldChangeView, Op, RevisionView, WorkloadState, WorkloadView};
+use prism_api::{FieldChangeView, RevisionView};
 use prism_types::RevisionCause;
 
-use super::{cells, workload_url};
+use super::context::ManagedWorkload;
+use super::{cells, values};
 use crate::PageContext;
-use crate::ui::{Action, Badge, Cell, Column, Table, Tone};
+use crate::ui::{Badge, Cell, Column, Table, Tone};
 
 /// Maximum number of changed fields shown for one revision.
 const CHANGES_MAX: usize = 8;
 
 pub(super) fn table(
     cx: &PageContext,
-    workload: &WorkloadView,
+    workload: &ManagedWorkload,
     revisions: &[RevisionView],
 ) -> Table {
     let columns = vec![
@@ -26,25 +27,14 @@ pub(super) fn table(
     let mut table = Table::new(cx, "History", columns);
     for revision in revisions {
         let number = revision.revision;
-        let rollback = Action::new(
-            cx,
-            Op::WorkloadRollback,
-            "Roll back",
-            workload_url(cx, workload, "/rollback"),
-        )
-        .hidden("revision", number)
-        .confirm(format!(
-            "Replace the instances of {} with revision {number}?",
-            workload.name
-        ))
-        .when(!revision.current && workload.status != WorkloadState::Deleting);
+        let rollback = workload.rollback(cx, number).when(!revision.current);
         let row = vec![
             Cell::text(number),
             Cell::badge(result(revision)),
             Cell::time(cx, revision.created),
             Cell::optional(revision.author.as_deref()),
             Cell::text(match &revision.commit {
-                Some(commit) => format!("Commit {commit}. {}", summary(revision)),
+                Some(commit) => format!("Commit {}. {}", cells::commit(commit), summary(revision)),
                 None => summary(revision),
             }),
             Cell::action(rollback),
@@ -88,7 +78,8 @@ fn summary(revision: &RevisionView) -> String {
 /// The API hides both values from viewers.
 fn describe(change: &FieldChangeView) -> String {
     let value = |text: Option<&str>| cells::excerpt(text.unwrap_or("unset"));
-    match (change.from.as_deref(), change.to.as_deref()) {
+    let [from, to] = values::sides(change);
+    match (from.as_deref(), to.as_deref()) {
         (None, None) => change.field.clone(),
         (from, to) => format!("{}: {} → {}", change.field, value(from), value(to)),
     }

@@ -54,6 +54,9 @@ fn row(cx: &PageContext, workload: &WorkloadView, instance: &InstanceView) -> Ve
         true => Cell::link(label, instance_url(cx, workload, page, instance.id)),
         false => Cell::empty(),
     };
+    let may_exec = cx.can_in(Op::WorkloadExecStart, &workload.namespace)
+        && cx.has_rights(workload.required_rights.as_deref())
+        && workload.cluster.is_none();
     let is_running = instance.status == ReplicaState::Running;
     let state = match instance.next_restart {
         Some(at) => Cell::state(instance.status).note(cx.ago(at)),
@@ -84,11 +87,7 @@ fn row(cx: &PageContext, workload: &WorkloadView, instance: &InstanceView) -> Ve
         Cell::count(u64::from(instance.restarts)),
         Cell::ago(cx, instance.started),
         link("Logs", "logs", instance.node_id.is_some()),
-        link(
-            "Terminal",
-            "terminal",
-            is_running && cx.can(Op::WorkloadExecStart),
-        ),
+        link("Terminal", "terminal", is_running && may_exec),
         cells::message(instance.message.as_deref().or(last_exit.as_deref())),
     ]
 }

@@ -1,15 +1,22 @@
 //! Pages and actions for workloads.
 
 mod actions;
+pub(super) mod address;
 pub(super) mod cells;
+mod context;
+mod edit;
+mod failure;
 mod history;
 mod instances;
 mod list;
 mod metrics;
 pub(super) mod network;
+mod settings;
 mod show;
+mod summary;
 #[cfg(test)]
 mod tests;
+mod values;
 
 use axum::Router;
 use axum::routing::{get, post};
@@ -19,13 +26,21 @@ use prism_types::InstanceId;
 use crate::PageContext;
 
 pub(super) use actions::finish_change;
+pub(super) use context::ManagedWorkload;
+pub(super) use edit::Section;
+pub(super) use failure::FailurePanel;
 pub(super) use instances::selected_instance;
+pub(super) use summary::Summary;
 
 pub(crate) fn routes() -> Router {
     Router::new()
         .route("/ui/workloads", get(list::list))
         .route("/ui/workloads/{name}", get(show::show))
         .route("/ui/workloads/{name}/logs", get(instances::logs))
+        .route(
+            "/ui/workloads/{name}/edit/{section}",
+            get(edit::show).post(edit::submit),
+        )
         .route("/ui/workloads/{name}/delete", post(actions::delete))
         .route("/ui/workloads/{name}/{action}", post(actions::change))
 }

@@ -2,18 +2,17 @@
 
 use prism_api::{CertificateState, CertificateView, ListenerError, WorkloadView};
 
-use super::cells;
+use super::{address, cells};
 use crate::PageContext;
 use crate::ui::{Cell, Column, Table, Tone};
 
 /// Maximum number of rows shown, because a workload can publish thousands of ports.
 const ROWS_MAX: usize = 100;
 
-/// Returns `None` if the workloads have neither routes nor published ports.
-pub(crate) fn table(cx: &PageContext, workloads: &[&WorkloadView]) -> Option<Table> {
+pub(crate) fn table(cx: &PageContext, workloads: &[&WorkloadView]) -> Table {
     let columns = vec![
         Column::text("Address"),
-        Column::text("Target"),
+        Column::text("Target").secondary(),
         Column::text("Access").secondary(),
         Column::number("Listeners").secondary(),
         Column::wide("Problem"),
@@ -23,18 +22,22 @@ pub(crate) fn table(cx: &PageContext, workloads: &[&WorkloadView]) -> Option<Tab
         .flat_map(|workload| rows(cx, workload))
         .collect();
     let total = all.len();
-    let mut table = Table::new(cx, "Routes and ports", columns);
+    let mut table =
+        Table::new(cx, "Routes and ports", columns).empty("No host names or published ports.");
     for (index, row) in all.into_iter().take(ROWS_MAX).enumerate() {
         table.row(index, row);
     }
-    (total > 0).then(|| table.total(total as u64))
+    match total > ROWS_MAX {
+        true => table.total(total as u64),
+        false => table,
+    }
 }
 
 fn rows(cx: &PageContext, workload: &WorkloadView) -> Vec<Vec<Cell>> {
     let routes = workload.routes.iter().map(|route| {
         let tls = route.certificate.as_ref();
         vec![
-            Cell::text(route.url() + route.login_note().as_str()),
+            address::route(route),
             Cell::text(format!("{}:{}", workload.name, route.port)),
             tls.map_or_else(Cell::empty, |tls| certificate(cx, tls)),
             Cell::count(u64::from(route.listening)),
@@ -42,12 +45,8 @@ fn rows(cx: &PageContext, workload: &WorkloadView) -> Vec<Vec<Cell>> {
         ]
     });
     let ports = workload.published.iter().map(|port| {
-        let host = match port.address.contains(':') {
-            true => format!("[{}]", port.address),
-            false => port.address.clone(),
-        };
         vec![
-            Cell::text(format!("{host}:{}/{}", port.node_port, port.protocol)),
+            address::port(cx, workload, port),
             Cell::text(format!("{}:{}", workload.name, port.port)),
             Cell::text(if port.public { "Public" } else { "Node only" }),
             Cell::count(u64::from(port.listening)),

@@ -1,135 +1,144 @@
-//! A workload's page: state, rollout, instances, endpoints and history.
+//! A workload's page: its addresses, last deploy, instances, settings, history and metrics.
 
 use askama::Template;
-use prism_api::{Op, WorkloadState, WorkloadView, routes};
+use prism_api::{AppView, Op, ReplicaState, WorkloadState, WorkloadView, routes};
 
-use super::{cells, history, instance_url, instances, metrics, network, workload_url};
+use super::context::ManagedWorkload;
+use super::failure::FailurePanel;
+use super::settings::Settings;
+use super::summary::Summary;
+use super::{cells, history, instances, list, metrics, workload_url};
 use crate::api::PageRequest;
 use crate::pages::model_calls::ModelSection;
-use crate::ui::{Action, Cell, Explain, Facts, Layout, Table, Tabs};
+use crate::ui::{Action, Explain, Facts, Layout, Table, Tabs};
 use crate::{PageContext, PageResult};
 
 #[derive(Template)]
 #[template(path = "workloads/show.html")]
 struct WorkloadPage {
+    summary: Summary,
+    failure: Option<FailurePanel>,
     explain: Explain,
-    failure: Option<String>,
-    failure_log: Option<String>,
+    is_building: bool,
+    /// Why a push was not deployed.
+    push_error: Option<String>,
     stale_secrets: String,
-    facts: Facts,
+    overrides: Option<(String, Action)>,
     scale: Action,
     instances: Table,
-    models: ModelSection,
-    endpoints: Option<Table>,
+    /// The app's other workloads.
+    members: Option<Table>,
+    settings: Settings,
     history: Table,
     windows: Tabs,
     usage: Facts,
     /// Rendered and escaped HTML.
     charts: Vec<String>,
+    models: ModelSection,
 }
 
 pub(super) async fn show(cx: PageContext) -> PageResult {
-    let workload = routes::WorkloadGet.at(cx.param("name")).call(&cx).await?;
-    let id = workload.id.to_string();
-    let explanation = routes::WorkloadExplain.at(id.as_str()).call(&cx).await?;
+    let workload = ManagedWorkload::fetch(&cx).await?;
+    let (view, id) = (&workload.view, workload.view.id.to_string());
+    let app = fetch_app(&cx, &workload).await?;
+    let own_app = app.as_ref().filter(|app| app.name == view.name);
     let revisions = routes::WorkloadRevisions.at(id.as_str()).call(&cx).await?;
-    let instances = instances::fetch_table(&cx, &workload).await?;
     let measured = routes::WorkloadMetricsGet
         .at(id.as_str())
         .forward(&cx, &["window"])
         .call(&cx)
         .await?;
-    let models = ModelSection::fetch(&cx, &id).await;
-    let failure = workload.rollout.failure.as_ref();
     let page = WorkloadPage {
-        explain: Explain::new(&explanation),
-        failure: failure
-            .map(|failure| format!("Revision {} failed: {}", failure.revision, failure.message)),
-        failure_log: failure
-            .and_then(|failure| failure.instance)
-            .map(|instance| instance_url(&cx, &workload, "logs", instance)),
-        stale_secrets: workload.stale_secrets.join(", "),
-        facts: facts(&cx, &workload),
-        scale: Action::new(
-            &cx,
-            Op::WorkloadScale,
-            "Scale",
-            workload_url(&cx, &workload, "/scale"),
-        )
-        .number("replicas", "Replicas", workload.replicas)
-        .when(!workload.per_node && workload.status != WorkloadState::Deleting),
-        instances,
+        summary: Summary::of_workload(&cx, &workload, &revisions.items),
+        failure: FailurePanel::fetch(&cx, &workload).await,
+        explain: match is_waiting(view) {
+            true => Explain::new(&routes::WorkloadExplain.at(id.as_str()).call(&cx).await?),
+            false => Explain::default(),
+        },
+        is_building: own_app.is_some_and(|app| app.deploying),
+        push_error: own_app.and_then(push_error),
+        stale_secrets: view.stale_secrets.join(", "),
+        overrides: overrides(&cx, &workload),
+        scale: workload
+            .action(&cx, Op::WorkloadScale, "Scale", "/scale")
+            .number("replicas", "Replicas", view.replicas),
+        instances: instances::fetch_table(&cx, view).await?,
+        members: own_app.and_then(|app| list::members(&cx, app)),
+        settings: Settings::new(&cx, &workload, app.as_ref()),
+        history: history::table(&cx, &workload, &revisions.items),
         windows: metrics::windows(&cx),
         usage: metrics::summary(&measured),
         charts: metrics::charts(&measured, cx.time_zone()),
-        models,
-        endpoints: network::table(&cx, &[&workload]),
-        history: history::table(&cx, &workload, &revisions.items),
+        models: ModelSection::fetch(&cx, &id).await,
     };
     layout(&cx, &workload).render(&cx, &page)
 }
 
-fn layout(cx: &PageContext, workload: &WorkloadView) -> Layout {
-    let name = &workload.name;
-    let action = |op: Op, label: &str, suffix: &str, applies: bool| {
-        Action::new(cx, op, label, workload_url(cx, workload, suffix))
-            .within(cx, &workload.namespace)
-            .when(applies && workload.status != WorkloadState::Deleting)
+async fn fetch_app(cx: &PageContext, workload: &ManagedWorkload) -> PageResult<Option<AppView>> {
+    let Some(name) = &workload.source.app else {
+        return Ok(None);
     };
-    let restart = action(
-        Op::WorkloadRestart,
-        "Restart",
-        "/restart",
-        !workload.stopped,
-    );
-    let stop = action(Op::WorkloadStop, "Stop", "/stop", !workload.stopped);
-    let delete = action(Op::WorkloadDelete, "Delete", "/delete", true).with_impact(cx, workload.id);
+    let request = routes::AppGet.at(name);
+    request
+        .query("namespace", &workload.view.namespace)
+        .optional(cx)
+        .await
+}
+
+/// Whether an instance waits for a node, or the workload for something else.
+pub(super) fn is_waiting(workload: &WorkloadView) -> bool {
+    let mut states = workload.instances.iter().map(|it| it.status);
+    workload.waiting.is_some()
+        || workload.status == WorkloadState::Pending
+        || workload.removal_error().is_some()
+        || states.any(|it| matches!(it, ReplicaState::Pending | ReplicaState::Disconnected))
+}
+
+/// `last_error` falls back to a failed rollout, which the page shows already.
+fn push_error(app: &AppView) -> Option<String> {
+    let mut failures = app
+        .workloads
+        .iter()
+        .filter_map(|it| it.rollout.failure.as_ref());
+    let error = app.last_error.clone()?;
+    (!failures.any(|it| error.ends_with(&it.message))).then_some(error)
+}
+
+fn overrides(cx: &PageContext, workload: &ManagedWorkload) -> Option<(String, Action)> {
+    let fields = cells::excerpt(&workload.source.overrides.join(", "));
+    let (text, label) = match workload.view.stack {
+        _ if fields.is_empty() => return None,
+        Some(_) => (
+            format!(
+                "Each deploy keeps these edits in place of the Compose file's values: {fields}."
+            ),
+            "Forget the edits",
+        ),
+        None => (
+            format!(
+                "These settings were rolled back, and the next deploy applies them again: {fields}."
+            ),
+            "Keep the running values",
+        ),
+    };
+    let action = workload.action(cx, Op::WorkloadEdit, label, "/forget");
+    Some((text, action.hidden("etag", workload.view.tag())))
+}
+
+fn layout(cx: &PageContext, workload: &ManagedWorkload) -> Layout {
+    let (view, name) = (&workload.view, &workload.view.name);
+    let action = |op: Op, label: &str, suffix: &str| workload.action(cx, op, label, suffix);
+    let restart = action(Op::WorkloadRestart, "Restart", "/restart");
+    let stop = action(Op::WorkloadStop, "Stop", "/stop");
+    let delete = action(Op::WorkloadDelete, "Delete", "/delete").with_impact(cx, view.id);
     Layout::new(name)
-        .subtitle(workload.id)
-        .link("All logs", workload_url(cx, workload, "/logs"))
-        .badge(cells::state(workload))
-        .action(action(Op::WorkloadStart, "Start", "/start", workload.stopped).primary())
+        .link("All logs", workload_url(cx, view, "/logs"))
+        .badge(cells::state(view))
+        .action(action(Op::WorkloadStart, "Start", "/start").primary())
         .action(restart.confirm(format!("Replace every instance of {name}?")))
         .action(stop.confirm(format!("Stop every instance of {name}?")))
         .action(delete.confirm(format!("Delete {name} and its logs? Its volumes are kept.")))
         .live("workloads")
+        .asset("css/workloads.css")
         .asset("js/chart.js")
-}
-
-fn facts(cx: &PageContext, workload: &WorkloadView) -> Facts {
-    let scaling = match &workload.scale {
-        Some(scale) => format!("{} to {} replicas", scale.min, scale.max),
-        None if workload.per_node => "One replica on each node".to_owned(),
-        None => String::new(),
-    };
-    let progress = format!(
-        "{} of {} up to date",
-        workload.up_to_date, workload.replicas
-    );
-    let facts = Facts::new()
-        .cell("Ready", cells::readiness(workload))
-        .cell(
-            "Rollout",
-            Cell::state(workload.rollout.phase).note(progress),
-        )
-        .cell("Last progress", Cell::ago(cx, workload.rollout.progressed))
-        .text("Waiting", workload.waiting.as_deref().unwrap_or_default())
-        .text("Revision", workload.revision)
-        .text("Scaling", scaling)
-        .text("Kind", &workload.kind)
-        .text("Image", workload.image.as_deref().unwrap_or_default())
-        .text("Each instance", cells::resources(&workload.resources))
-        .text("DNS name", workload.dns_name.as_deref().unwrap_or_default())
-        .text("Namespace", &workload.namespace)
-        .text("Owner", workload.owner.as_deref().unwrap_or_default())
-        .text("Labels", cells::labels(&workload.labels))
-        .cell("Created", Cell::time(cx, workload.created));
-    let facts = instances::add_guest_facts(facts, &workload.instances);
-    match &workload.stack {
-        Some(stack) => {
-            let url = cx.url_in(&format!("/ui/stacks/{stack}"), &workload.namespace);
-            facts.cell("Stack", Cell::link(stack, url))
-        }
-        None => facts,
-    }
 }

@@ -7,6 +7,11 @@ use crate::{NodeCounts, TaskCounts, WorkType};
 /// The values of the overview's `window` parameter. The first is the default.
 pub const OVERVIEW_WINDOWS: &[&str] = &["15m", "6h", "7d"];
 
+/// The default of the overview's `attention_limit` parameter.
+pub const ATTENTION_LIMIT_DEFAULT: u32 = 5;
+/// The maximum of that parameter.
+pub const ATTENTION_LIMIT_MAX: u32 = 100;
+
 /// The `kind` filter for the events that clients show beside the overview.
 pub fn overview_event_kinds() -> String {
     let work = WorkType::ALL.iter().map(|kind| kind.as_str());
@@ -129,18 +134,28 @@ wire! {
         pub blocked_saves: u64,
     }
 
-    /// Work that has stopped, and that only a person can continue.
+    /// Something that has failed or stopped, and waits for a person.
     pub struct AttentionItem {
-        /// The kind of work, such as `workload`.
+        /// A kind of work such as `workload`, or `agent_type`, `node` or `condition`.
         pub kind: String,
-        /// The name, or the ID of a sandbox.
+        /// The name. For a condition, its kind and subject.
         pub name: String,
-        /// Namespace.
-        pub namespace: Name,
+        /// The ID, for the kinds whose names repeat: pipelines, builds and sandboxes.
+        pub id: Option<String>,
+        /// Namespace; `null` for a problem of the cluster.
+        pub namespace: Option<Name>,
         /// The state, in the terms of its kind.
         pub state: String,
-        /// Why it has stopped.
+        /// The cause.
         pub message: String,
+    }
+
+    /// How many items of one kind need attention.
+    pub struct AttentionTotal {
+        /// The `kind` of the items.
+        pub kind: String,
+        /// Their number, including those that are not listed.
+        pub total: u64,
     }
 
     /// An agent that is parked, has failed, reached its budget, waits for an approval or cannot save.
@@ -178,9 +193,11 @@ wire! {
         pub work: Option<Vec<WorkCount>>,
         /// Agent counts. Absent from older servers.
         pub agents: Option<AgentCounts>,
-        /// Work of every kind that needs attention: up to five for each kind and problem that the caller may read. Absent from older servers.
+        /// What needs attention and the caller may read, up to `attention_limit` for each kind, and for each problem of agents. Absent from older servers.
         pub needs_attention: Option<Vec<AttentionItem>>,
-        /// Up to five each of blocked saves, parked agents, other stopped agents and approvals, if the caller may read agents.
+        /// The totals of `needs_attention`, for the kinds that have items. Absent from older servers.
+        pub attention_totals: Option<Vec<AttentionTotal>>,
+        /// Up to `attention_limit` each of blocked saves, parked agents, other stopped agents and approvals, if the caller may read agents.
         #[serde(default)]
         pub agents_needing_attention: Vec<OverviewAgent>,
         /// Totals of the series, including jobs that were removed since.
@@ -190,12 +207,22 @@ wire! {
     }
 }
 
+impl AttentionItem {
+    /// The `kind` of an agent type whose rollout has halted.
+    pub const AGENT_TYPE: &str = "agent_type";
+    /// The `kind` of an offline node.
+    pub const NODE: &str = "node";
+    /// The `kind` of a condition.
+    pub const CONDITION: &str = "condition";
+}
+
 impl From<&OverviewAgent> for AttentionItem {
     fn from(agent: &OverviewAgent) -> Self {
         Self {
             kind: WorkType::Agent.to_string(),
             name: agent.name.clone(),
-            namespace: agent.namespace.clone(),
+            id: None,
+            namespace: Some(agent.namespace.clone()),
             state: agent.state.to_string(),
             message: agent.message.clone(),
         }

@@ -66,17 +66,26 @@ pub enum Denied {
     Namespaces,
 }
 
-/// Type of a query parameter.
+/// Type of a query parameter. It alone decides which values are valid, and the OpenAPI schema.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ParamKind {
     /// An integer with this maximum.
     Integer(u64),
+    /// An integer from 1 that fits in 32 bits.
+    Positive,
+    /// A page size from 1. A larger value than this maximum means the maximum.
+    PageSize(u32),
     /// A duration such as `90s`, with this maximum in seconds. A bare number is seconds.
     Duration(u64),
     /// `true` or `false`; the bare name means `true`.
     Flag,
     /// Any text.
     Text,
+    /// A [`prism_types::Name`], which is a DNS label.
+    Name,
+    /// A position that an earlier response gave. An empty value means the start, because a
+    /// client's loop may send one for the first page.
+    Cursor,
     /// One of these words.
     Choice(&'static [&'static str]),
     /// One or more of these words, comma-separated or repeated.
@@ -96,6 +105,8 @@ pub struct Param {
     pub kind: ParamKind,
     /// Description for the OpenAPI document.
     pub doc: &'static str,
+    /// Whether the OpenAPI document requires it. Its handler reports a missing value.
+    pub required: bool,
 }
 
 /// Format of a request or response body.

@@ -7,12 +7,24 @@ use crate::route::{Access, Method, Op, Param, ParamKind, Payload, Route, RouteSc
 use crate::{BODY_MAX, BODY_MAX_LARGE, LIMIT_MAX, Policy, Role};
 
 pub(crate) const fn param(name: &'static str, kind: ParamKind, doc: &'static str) -> Param {
-    Param { name, kind, doc }
+    Param {
+        name,
+        kind,
+        doc,
+        required: false,
+    }
+}
+
+impl Param {
+    pub(crate) const fn required(mut self) -> Self {
+        self.required = true;
+        self
+    }
 }
 
 pub(crate) const LIMIT: Param = param(
     "limit",
-    ParamKind::Integer(LIMIT_MAX as u64),
+    ParamKind::PageSize(LIMIT_MAX),
     "Page size, up to 1000. Default: 100",
 );
 pub(crate) const FIT: Param = param(
@@ -22,7 +34,7 @@ pub(crate) const FIT: Param = param(
 );
 pub(crate) const CURSOR: Param = param(
     "cursor",
-    ParamKind::Text,
+    ParamKind::Cursor,
     "The opaque `next` value from the previous page",
 );
 pub(crate) const LABEL: Param = param(
@@ -30,11 +42,11 @@ pub(crate) const LABEL: Param = param(
     ParamKind::Texts,
     "Filter by label, as `key=value`; may be repeated",
 );
-pub(crate) const NAMESPACE: Param = param("namespace", ParamKind::Text, "Filter by namespace");
+pub(crate) const NAMESPACE: Param = param("namespace", ParamKind::Name, "Filter by namespace");
 /// Applies only to names, because IDs are unique across namespaces.
 pub(crate) const WITHIN: Param = param(
     "namespace",
-    ParamKind::Text,
+    ParamKind::Name,
     "Namespace in which to look up the name",
 );
 pub(crate) const FOLLOW: Param = param(
@@ -46,7 +58,8 @@ pub(crate) const PATH: Param = param(
     "path",
     ParamKind::Text,
     "Path in the sandbox, absolute or relative to its working directory",
-);
+)
+.required();
 pub(crate) const OFFSET: Param = param(
     "offset",
     ParamKind::Integer(u64::MAX),
@@ -74,7 +87,7 @@ pub(crate) const INDEXES: Param = param(
 );
 pub(crate) const INTO: Param = param(
     "namespace",
-    ParamKind::Text,
+    ParamKind::Name,
     "Namespace to use instead of `default`",
 );
 pub(crate) const TASK_STATE: Param = param(
@@ -134,7 +147,7 @@ pub(crate) const ACCESS_TOKEN: Param = param(
 );
 pub(crate) const LAST_EVENT: Param = param(
     "last_event_id",
-    ParamKind::Text,
+    ParamKind::Cursor,
     "Resume after this server-sent event. The `Last-Event-ID` header overrides this parameter",
 );
 pub(crate) const OUTPUT_FORMAT: Param = param(
@@ -171,7 +184,18 @@ pub(crate) const EXEC_RESENT: Param = param(
     ParamKind::Flag,
     "Write only if the chunk that `x-prism-input-position` names has not arrived before",
 );
+pub(crate) const SEARCH: Param = param(
+    "search",
+    ParamKind::Text,
+    "Filter by part of the name, ignoring case, or by ID",
+);
+pub(crate) const SCAN_LIMIT: Param = param(
+    "scan_limit",
+    ParamKind::Positive,
+    "Stop after examining this many records. The page can then be short or empty, and `next` continues the search. Default: no limit",
+);
 pub(crate) const LIST: &[Param] = &[LIMIT, CURSOR, LABEL, NAMESPACE];
+pub(crate) const LIST_SEARCH: &[Param] = &[LIMIT, CURSOR, LABEL, NAMESPACE, SEARCH];
 pub(crate) const LIST_JOBS: &[Param] = &[
     LIMIT,
     CURSOR,
@@ -192,13 +216,10 @@ pub(crate) const LIST_JOBS: &[Param] = &[
         "Only items that finished before this time",
     ),
     OWNER,
-    param("name", ParamKind::Text, "Filter by name"),
-    param("group", ParamKind::Text, "Filter by group"),
-    param(
-        "search",
-        ParamKind::Text,
-        "Filter by part of the name, or by ID",
-    ),
+    param("name", ParamKind::Name, "Filter by name"),
+    param("group", ParamKind::Name, "Filter by group"),
+    SEARCH,
+    SCAN_LIMIT,
     param(
         "failures",
         ParamKind::Flag,

@@ -34,6 +34,9 @@ wire! {
         pub name: Option<String>,
         /// Owning namespace.
         pub namespace: String,
+        /// The rights that a token needs to start, fork or enter it; absent if it needs none.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub required_rights: Option<Vec<prism_types::Right>>,
         /// Name of the creator's token, if known.
         pub owner: Option<String>,
         /// ID of the creator's token.

@@ -13,6 +13,8 @@ pub struct JobScan<'a> {
     filter: &'a JobFilter,
     order: ScanOrder,
     after: Option<JobId>,
+    candidates_left: u64,
+    is_cut_short: bool,
 }
 
 impl<'a> JobScan<'a> {
@@ -22,7 +24,21 @@ impl<'a> JobScan<'a> {
             filter,
             order,
             after,
+            candidates_left: u64::MAX,
+            is_cut_short: false,
         }
+    }
+
+    /// Ends the scan after it has examined this many jobs.
+    #[must_use]
+    pub fn at_most(mut self, candidates: u64) -> Self {
+        self.candidates_left = candidates;
+        self
+    }
+
+    /// The last job examined, if the limit of [`Self::at_most`] left others unexamined.
+    pub fn stopped_at(&self) -> Option<JobId> {
+        self.after.filter(|_| self.is_cut_short)
     }
 
     /// Passes the next matches to `visit`. Breaks at the end of the jobs, or when `visit` does.
@@ -48,6 +64,11 @@ impl<'a> JobScan<'a> {
             let Some((job, is_match)) = next else {
                 return ControlFlow::Break(());
             };
+            if self.candidates_left == 0 {
+                self.is_cut_short = true;
+                return ControlFlow::Break(());
+            }
+            self.candidates_left -= 1;
             self.after = Some(job.id);
             match may_decode {
                 true => budget.count_record(),

@@ -21,11 +21,13 @@ pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<
         request.query.text("name"),
         list::cursor(request, CURSOR_TAG)?,
     );
+    let search = list::Search::from_request(request);
     let select = |s: &State| {
         let runs = s.pipeline_runs().filter(|run| {
             last.is_none_or(|last: PipelineId| run.id < last)
                 && visibility.searches(&run.namespace)
                 && name.is_none_or(|name| run.name.as_str() == name)
+                && search.matches(run.name.as_str(), run.id.0)
                 && request.query.matches_state(run.state.as_str())
         });
         Vec::from_iter(runs.take(limit + 1).cloned())

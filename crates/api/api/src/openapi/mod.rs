@@ -191,8 +191,11 @@ fn responses(route: &Route, error: &Value, defs: &mut Definitions) -> Value {
 
 fn query_parameter(param: &Param) -> Value {
     let schema = match param.kind {
-        ParamKind::Integer(_) if matches!(param.name, "limit" | "attempt") => {
+        ParamKind::Positive | ParamKind::PageSize(_) => {
             json!({"type": "integer", "format": "int32", "minimum": 1})
+        }
+        ParamKind::Integer(max) if max == i32::MAX as u64 => {
+            json!({"type": "integer", "format": "int32", "minimum": 0})
         }
         ParamKind::Integer(u64::MAX) => json!({"type": "integer", "format": "int64", "minimum": 0}),
         ParamKind::Integer(max) => {
@@ -208,15 +211,13 @@ fn query_parameter(param: &Param) -> Value {
         ParamKind::Choices(words) => {
             json!({"type": "array", "minItems": 1, "items": {"type": "string", "enum": words}})
         }
-        ParamKind::Text if matches!(param.name, "namespace" | "name" | "group") => {
-            prism_types::Name::schema(&mut Definitions::new())
-        }
+        ParamKind::Name => prism_types::Name::schema(&mut Definitions::new()),
         ParamKind::Flag => json!({"type": "boolean"}),
-        ParamKind::Text => json!({"type": "string"}),
+        ParamKind::Text | ParamKind::Cursor => json!({"type": "string"}),
         ParamKind::Choice(words) => json!({"type": "string", "enum": words}),
     };
     json!({
-        "name": param.name, "in": "query", "required": matches!(param.name, "path" | "operation"),
+        "name": param.name, "in": "query", "required": param.required,
         "description": param.doc, "schema": schema,
     })
 }

@@ -24,7 +24,7 @@ declare_routes! {
     AgentTaskList() -> AgentTaskPage = get("/api/v1/agent-types/{name}/tasks", Noun::Agents)
         .query(&[
             WITHIN,
-            param("limit", ParamKind::Integer(100), "Page size, up to 100. Default: 100"),
+            param("limit", ParamKind::PageSize(100), "Page size, up to 100. Default: 100"),
             CURSOR,
             param("context", ParamKind::Text, "Only the tasks of this context"),
             param(

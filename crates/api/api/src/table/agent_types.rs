@@ -5,7 +5,7 @@ use prism_types::{Noun, Verb};
 use super::impact::ACCEPT_DATA_LOSS;
 use crate::agent::{AgentTypeDeployed, AgentTypeRollbackBody, AgentTypeView};
 use crate::route::{Param, ParamKind, Payload};
-use crate::row::{FIT, INTO, LIST, WITHIN, delete, get, param, post, put};
+use crate::row::{FIT, INTO, LIST_SEARCH, WITHIN, delete, get, param, post, put};
 use crate::{Page, Untyped};
 
 const DRY_RUN: Param = param(
@@ -16,7 +16,7 @@ const DRY_RUN: Param = param(
 
 declare_routes! {
     /// List agent types by namespace and name
-    AgentTypeList() -> Page<AgentTypeView> = get("/api/v1/agent-types", Noun::Agents).query(LIST);
+    AgentTypeList() -> Page<AgentTypeView> = get("/api/v1/agent-types", Noun::Agents).query(LIST_SEARCH);
 
     /// Create an agent type, or deploy a new version of it
     AgentTypePut(Untyped) -> AgentTypeDeployed = put("/api/v1/agent-types/{name}", Noun::Agents)

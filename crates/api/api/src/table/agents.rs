@@ -23,11 +23,8 @@ declare_routes! {
             NAMESPACE,
             OWNER,
             ORDER,
-            param(
-                "search",
-                ParamKind::Text,
-                "Filter by part of the name, or by ID",
-            ),
+            crate::row::SEARCH,
+            crate::row::SCAN_LIMIT,
             param("type", ParamKind::Text, "Only the top-level agents of this type"),
             param("version", ParamKind::Integer(u32::MAX as u64), "Only agents that have this version of their type"),
             param("reason", ParamKind::Text, "Filter by the reason for the state, such as `crash_loop`"),
@@ -154,7 +151,7 @@ declare_routes! {
         .role(Role::Submitter)
         .query(&[
             WITHIN,
-            param("path", ParamKind::Text, "Path relative to the directory"),
+            param("path", ParamKind::Text, "Path relative to the directory").required(),
             param(
                 "version",
                 ParamKind::Text,
@@ -197,8 +194,9 @@ declare_routes! {
             WITHIN,
             param("step", ParamKind::Text, "Step name"),
             param(
+                // A step that has not begun has attempt 0.
                 "attempt",
-                ParamKind::Integer(u32::MAX as u64),
+                ParamKind::Integer(i32::MAX as u64),
                 "Attempt number. Default: the latest",
             ),
             param("partial", ParamKind::Flag, "Also return the text of an attempt that ended early, instead of 409. See `X-Stream-State`"),

@@ -16,7 +16,13 @@ declare_routes! {
 
     /// List builds, newest first
     BuildList() -> Page<BuildView> = get("/api/v1/builds", Noun::Sandboxes)
-        .query(&[LIMIT, CURSOR, NAMESPACE, param("name", ParamKind::Text, "Filter by image name")]);
+        .query(&[
+            LIMIT,
+            CURSOR,
+            NAMESPACE,
+            param("name", ParamKind::Text, "Filter by image name"),
+            crate::row::SEARCH,
+        ]);
 
     /// Get a build by ID, or the latest build of an image
     BuildGet() -> BuildView = get("/api/v1/builds/{id}", Noun::Sandboxes)

@@ -40,7 +40,8 @@ declare_routes! {
                 "operation",
                 ParamKind::Choice(OPERATIONS),
                 "Operation to preview; required",
-            ),
+            )
+            .required(),
             param(
                 "name",
                 ParamKind::Text,

@@ -97,7 +97,7 @@ declare_routes! {
             ),
             param(
                 "attempt",
-                ParamKind::Integer(u32::MAX as u64),
+                ParamKind::Positive,
                 "Attempt number, starting at 1. Default: the latest",
             ),
             STREAM,

@@ -22,11 +22,7 @@ declare_routes! {
                 ParamKind::Choices(&["HEALTHY", "SUSPECT", "OFFLINE"]),
                 "Filter by state",
             ),
-            param(
-                "search",
-                ParamKind::Text,
-                "Filter by part of the name, or by ID",
-            ),
+            crate::row::SEARCH,
             param(
                 "sort",
                 ParamKind::Choice(&["name", "state", "tasks", "instances", "cpu", "memory"]),

@@ -4,7 +4,7 @@ use prism_types::Noun;
 
 use crate::route::{ParamKind, events};
 use crate::row::{NAMESPACE, get, param};
-use crate::{ChangeNotice, OVERVIEW_WINDOWS, Overview, Untyped};
+use crate::{ATTENTION_LIMIT_MAX, ChangeNotice, OVERVIEW_WINDOWS, Overview, Untyped};
 
 declare_routes! {
     /// Get resource use, throughput, failures and latency over time
@@ -15,6 +15,11 @@ declare_routes! {
                 "window",
                 ParamKind::Choice(OVERVIEW_WINDOWS),
                 "Period to cover. Default: `15m`",
+            ),
+            param(
+                "attention_limit",
+                ParamKind::PageSize(ATTENTION_LIMIT_MAX),
+                "Number of items of each kind in `needs_attention`, up to 100. Default: 5",
             ),
         ]);
 

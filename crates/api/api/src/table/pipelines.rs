@@ -24,7 +24,14 @@ declare_routes! {
 
     /// List the runs of pipelines, newest first
     PipelineList() -> Page<PipelineView> = get("/api/v1/pipelines", Noun::Jobs)
-        .query(&[LIMIT, CURSOR, NAMESPACE, JOB_STATE, param("name", ParamKind::Text, "Filter by name")]);
+        .query(&[
+            LIMIT,
+            CURSOR,
+            NAMESPACE,
+            JOB_STATE,
+            param("name", ParamKind::Name, "Filter by name"),
+            crate::row::SEARCH,
+        ]);
 
     /// Get a run by ID, or the newest run of a pipeline
     PipelineGet() -> PipelineView = get("/api/v1/pipelines/{id}", Noun::Jobs)

@@ -26,7 +26,7 @@ const TASK: Param = param(
 );
 const ATTEMPT: Param = param(
     "attempt",
-    TASK.kind,
+    ParamKind::Positive,
     "Fail unless this is the task's latest attempt",
 );
 const EOF: Param = param("eof", ParamKind::Flag, "End the stream after this write");

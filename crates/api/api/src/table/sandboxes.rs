@@ -66,7 +66,8 @@ declare_routes! {
             ORDER,
             CREATED_AFTER,
             CREATED_BEFORE,
-            param("name", ParamKind::Text, "Filter by name"),
+            param("name", ParamKind::Name, "Filter by name"),
+            crate::row::SEARCH,
             param(
                 "state",
                 ParamKind::Choices(&[
@@ -222,7 +223,7 @@ declare_routes! {
 
     /// Create a snapshot of a sandbox's file system
     SnapshotCreate() -> SnapshotView = post("/api/v1/sandboxes/{id}/snapshots", Noun::Sandboxes)
-        .query(&[WITHIN, param("name", ParamKind::Text, "Snapshot name"), MEMORY])
+        .query(&[WITHIN, param("name", ParamKind::Name, "Snapshot name"), MEMORY])
         .created()
         .replay(Replay::Cached)
         .no_failover()

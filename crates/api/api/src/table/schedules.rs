@@ -3,7 +3,7 @@
 use prism_types::Noun;
 
 use crate::route::Payload;
-use crate::row::{FIT, INTO, LIST, delete, get, post, put};
+use crate::row::{FIT, INTO, LIST_SEARCH, delete, get, post, put};
 use crate::{JobView, Page, ScheduleView, Untyped};
 
 const ONE: &str = "/api/v1/schedules/{name}";
@@ -11,7 +11,7 @@ const ONE: &str = "/api/v1/schedules/{name}";
 declare_routes! {
     /// List schedules, sorted by namespace and name
     ScheduleList() -> Page<ScheduleView> = get("/api/v1/schedules", Noun::Schedules)
-        .query(LIST);
+        .query(LIST_SEARCH);
 
     /// Create or update a schedule; also needs the right to submit its job
     ScheduleApply(Untyped) -> ScheduleView = put(ONE, Noun::Schedules)

@@ -4,7 +4,7 @@ use prism_types::{Noun, Verb};
 
 use super::impact::ACCEPT_DATA_LOSS;
 use crate::route::ParamKind;
-use crate::row::{FIT, LIST, WITHIN, delete, get, param, post, put};
+use crate::row::{FIT, LIST_SEARCH, WITHIN, delete, get, param, post, put};
 use crate::{
     Page, PushReceipt, Role, StackApplied, StackBody, StackPlan, StackView, StackWebhook, Untyped,
 };
@@ -15,7 +15,7 @@ const WEBHOOK: &str = "/api/v1/stacks/{name}/webhook";
 declare_routes! {
     /// List stacks by namespace and name
     StackList() -> Page<StackView> = get("/api/v1/stacks", Noun::Workloads)
-        .query(LIST);
+        .query(LIST_SEARCH);
 
     /// Create or update a stack; adding or removing services also needs the verb `create` or `delete`
     StackApply(StackBody) -> StackApplied = put(ONE, Noun::Workloads)

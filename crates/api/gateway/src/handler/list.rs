@@ -28,6 +28,36 @@ pub fn limit(request: &ApiRequest) -> ApiResult<usize> {
     }
 }
 
+/// Returns how many records a list may examine.
+pub(crate) fn scan_limit(request: &ApiRequest) -> u64 {
+    request.query.number("scan_limit").unwrap_or(u64::MAX)
+}
+
+/// The `search` parameter, which matches a part of a name or a whole ID.
+#[derive(Debug)]
+pub struct Search {
+    /// In lower case. Without a search it is empty, and so matches every name.
+    text: String,
+    id: Option<Id>,
+}
+
+impl Search {
+    /// Reads the query parameter.
+    pub fn from_request(request: &ApiRequest) -> Self {
+        let text = request.query.text("search").unwrap_or_default();
+        let text = text.trim().to_lowercase();
+        let id = text.parse().ok();
+        Self { text, id }
+    }
+
+    /// Whether the search finds the name, or the ID if the resource has one.
+    pub fn matches(&self, name: &str, id: impl Into<Option<Id>>) -> bool {
+        self.text.is_empty()
+            || name.to_lowercase().contains(&self.text)
+            || self.id.is_some() && self.id == id.into()
+    }
+}
+
 /// Returns the cursor tag for the requested sort order.
 pub(crate) fn tag(request: &ApiRequest, default_tag: &str, other_order: &str) -> String {
     match request.query.text("order") == Some(other_order) {
@@ -75,8 +105,13 @@ pub fn page<T>(
     let next = items
         .last()
         .filter(|_| more)
-        .map(|last| format!("{tag}.{}", cursor_key(last)));
+        .map(|last| cursor_after(tag, cursor_key(last)));
     Page { items, next }
+}
+
+/// The cursor that continues a list after `position`.
+pub(crate) fn cursor_after(tag: &str, position: impl std::fmt::Display) -> String {
+    format!("{tag}.{position}")
 }
 
 /// Pages a short list that is fully in memory and sorted by name.
@@ -290,6 +325,8 @@ pub struct Filter {
     visibility: Visibility,
     /// The range of creation times.
     pub created: Period,
+    /// The search for a name or ID.
+    pub search: Search,
 }
 
 impl Filter {
@@ -326,6 +363,7 @@ impl Filter {
             owner: request.query.text("owner").map(str::to_owned),
             visibility,
             created: Period::from_request(request, "created")?,
+            search: Search::from_request(request),
         })
     }
 

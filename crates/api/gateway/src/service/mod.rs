@@ -33,7 +33,7 @@ pub mod auth {
 
 /// Filters and pages lists.
 pub mod list {
-    pub use crate::handler::list::{Filter, cursor, limit, page, paginate};
+    pub use crate::handler::list::{Filter, Search, cursor, limit, page, paginate};
 }
 
 /// Builds successful responses.

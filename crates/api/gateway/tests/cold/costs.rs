@@ -118,3 +118,29 @@ async fn a_cold_task_is_found_without_reading_the_agents_of_other_callers() {
         (&json!(1), &json!("QUEUED"))
     );
 }
+
+#[tokio::test]
+async fn a_search_stops_at_its_scan_limit_and_continues_from_there() {
+    let server = server().await;
+    let admin = TokenClient::new(&server, Role::Admin).await;
+    add_cold_records(&admin, 0..12).await;
+    let first = admin.get("agents?search=A0&scan_limit=5").await.ok().json();
+    assert!(
+        first["items"] == json!([]) && first["next"].is_string(),
+        "{first}"
+    );
+    assert_eq!(
+        admin.names("agents?search=A1&scan_limit=5", 10).await,
+        ["a11", "a10", "a1"]
+    );
+
+    let first = admin.get("jobs?search=J1&scan_limit=2").await.ok().json();
+    assert!(
+        first["items"][2].is_null() && first["next"].is_string(),
+        "{first}"
+    );
+    assert_eq!(
+        admin.names("jobs?search=J1&scan_limit=2", 10).await,
+        ["j11", "j10", "j1"]
+    );
+}

@@ -152,6 +152,9 @@ async fn the_overview_and_the_summary_are_unchanged() {
     assert_eq!(overview["failing"]["tasks"]["failed"], 3);
     assert_eq!(overview["failing"]["newest"][0]["name"], "a");
     assert_eq!(overview["agents_needing_attention"][0]["name"], "parent");
+    let listed = overview["agents_needing_attention"].as_array().unwrap();
+    let totals = json!([{"kind": "agent", "total": listed.len()}]);
+    assert_eq!(overview["attention_totals"], totals);
 }
 
 #[tokio::test]

@@ -1,5 +1,6 @@
 //! Tests the overview, the change feed and the node lists.
 
+mod attention;
 mod changes;
 mod event_names;
 mod nodes;

@@ -8,6 +8,7 @@ mod idle_clock;
 mod images;
 mod job_progress;
 mod orphans;
+mod query;
 mod request_digest;
 mod route_logins;
 mod routes;

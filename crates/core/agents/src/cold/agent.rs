@@ -111,6 +111,7 @@ impl ColdAgent {
         }
         if agent.is_halted() {
             entry.index(format!("{}{id}", key::halted(namespace)));
+            entry.total(format!("{}{namespace}", key::HALTED_COUNTS), 1);
         }
     }
 

@@ -167,6 +167,16 @@ impl AgentTable {
         merge_sorted(resident, cold).rev().take(limit).collect()
     }
 
+    /// The number of a namespace's agents that have failed or reached their budget.
+    pub fn halted_count(&self, namespace: &Name) -> usize {
+        let resident = self
+            .namespaces
+            .get(namespace)
+            .map_or(0, |it| it.halted.len());
+        let key = format!("{}{namespace}", key::HALTED_COUNTS);
+        resident + self.cold.keys.total(&key) as usize
+    }
+
     pub(crate) fn subscribers<'a>(
         &'a self,
         namespace: &Name,

@@ -24,6 +24,8 @@ pub(crate) const DIRECTORY_BYTES: &str = "cold/agent-bytes/";
 pub(crate) const POINT_BYTES: &str = "cold/agent-points/";
 /// Totals of the agents that keep a program for their fork points, followed by its digest.
 pub(crate) const PAST_PROGRAMS: &str = "cold/agent-past/";
+/// Totals of the agents under [`halted`], followed by a namespace.
+pub(crate) const HALTED_COUNTS: &str = "cold/agent-halted/";
 /// See [`class_members`].
 pub(crate) const MEMBERS: &str = "cold/agent-p/";
 /// See [`classes`].

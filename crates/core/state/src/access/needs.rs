@@ -98,7 +98,9 @@ impl<'a> AccessNeeds<'a> {
         Self::of_instance(&spec.instance).with_policy(&spec.policy)
     }
 
-    pub(crate) fn with_policy(mut self, policy: &'a WorkloadPolicy) -> Self {
+    /// Adds the needs of a workload's ports and routes.
+    #[must_use]
+    pub fn with_policy(mut self, policy: &'a WorkloadPolicy) -> Self {
         self.add_ports(&policy.publish);
         for route in &policy.routes {
             self.add_address(Right::Routes, ServedAddress::Host(&route.host));
@@ -162,6 +164,16 @@ impl<'a> AccessNeeds<'a> {
     /// The rights needed in a namespace without grants.
     pub fn rights(&self) -> Rights {
         self.needs.iter().map(|need| need.right).collect()
+    }
+
+    /// The rights that the namespace's grants do not replace, or `None` if there are none.
+    pub fn ungranted(&self, state: &State) -> Option<Vec<Right>> {
+        let grants = state.namespace(self.namespace).map(|it| &it.grants);
+        let open = self.needs.iter().filter(|need| {
+            (need.address.zip(grants)).is_none_or(|(address, grants)| !grants.covers(address))
+        });
+        let rights: Rights = open.map(|need| need.right).collect();
+        (!rights.is_empty()).then(|| rights.iter().collect())
     }
 
     /// Checks that `held` and the namespace's grants meet every need.

@@ -30,6 +30,7 @@ fn workload(sent: &SentService, created: TimeMs) -> WorkloadView {
         updated: created,
         cluster: None,
         unknown_since: None,
+        required_rights: None,
         owner: None,
         owner_token: None,
         kind: String::new(),

@@ -218,7 +218,7 @@ pub(crate) fn listed_workloads(state: &State, filter: &Filter) -> Vec<WorkloadVi
 pub fn listed_stacks(state: &State, filter: &Filter) -> BTreeMap<String, StackView> {
     let stacks = state
         .sent_services()
-        .filter(|it| it.kind == SentKind::Stack);
+        .filter(|it| it.kind == SentKind::Stack && filter.search.matches(it.name.as_str(), None));
     let views = stacks.filter_map(|sent| match RemoteView::stored(sent).at_home(sent) {
         RemoteView::Stack(view) if filter.matches(&view.labels, &sent.namespace) => {
             Some((format!("{}.{}", sent.namespace, sent.name), *view))

@@ -26,9 +26,6 @@ struct AgentQuery<'a> {
     parent: Option<AgentId>,
     /// The agent whose forks are listed.
     original: Option<Arc<AgentRecord>>,
-    /// In lower case, and empty if there is no search.
-    search: String,
-    searched_id: Option<AgentId>,
 }
 
 pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
@@ -43,8 +40,6 @@ pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<
         Some(text) => Some(resolve(app, request, text).await?),
         None => None,
     };
-    let search = request.query.text("search").unwrap_or_default();
-    let search = search.trim().to_lowercase();
     let query = AgentQuery {
         app,
         request,
@@ -52,13 +47,14 @@ pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<
         order: list::order(request),
         parent,
         original,
-        searched_id: search.parse().ok(),
-        search,
     };
-    let items = scan::collect(app, &query, after, limit + 1).await;
-    response::json(&list::page(items, limit, &tag, |agent| {
-        agent.id.to_string()
-    }))
+    let scan_limit = list::scan_limit(request);
+    let (items, stopped_at) = scan::collect_within(app, &query, after, limit + 1, scan_limit).await;
+    let mut page = list::page(items, limit, &tag, |agent| agent.id.to_string());
+    if let Some(id) = stopped_at {
+        page.next = Some(list::cursor_after(&tag, id));
+    }
+    response::json(&page)
 }
 
 impl AgentQuery<'_> {
@@ -153,10 +149,7 @@ impl AgentSelection for AgentQuery<'_> {
     }
 
     fn may_match(&self, id: AgentId, name: &AgentName) -> bool {
-        // Keys can have capital letters.
-        self.search.is_empty()
-            || name.as_str().to_lowercase().contains(&self.search)
-            || self.searched_id == Some(id)
+        self.filter.search.matches(name.as_str(), id.0)
     }
 
     fn item(&self, state: &State, agent: &AgentRecord) -> Option<AgentView> {

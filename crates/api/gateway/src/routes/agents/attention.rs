@@ -10,8 +10,6 @@ use prism_types::Name;
 use crate::app::App;
 use crate::handler::api_request::ApiRequest;
 
-/// Rows in the overview for each kind of problem.
-const SHOWN: usize = 5;
 /// The `reason` of an agent whose only problem is a blocked save.
 pub(crate) const SAVE_BLOCKED: &str = "save_blocked";
 
@@ -31,7 +29,26 @@ pub(crate) fn count(app: &App, state: &State, includes: impl Fn(&Name) -> bool) 
     counts
 }
 
-pub(crate) fn list(app: &App, state: &State, request: &ApiRequest) -> Vec<OverviewAgent> {
+/// The number of rows that [`list`] would return without a limit.
+pub(crate) fn total(app: &App, state: &State, request: &ApiRequest) -> u64 {
+    if !request.may_call(Op::AgentGet) {
+        return 0;
+    }
+    let (agents, visibility) = (state.agents(), request.visibility());
+    let namespaces = agents.attention().map(|entry| entry.namespace);
+    let visible = namespaces.filter(|namespace| visibility.searches(namespace));
+    let halted: usize = visible.map(|it| agents.halted_count(it)).sum();
+    let counts = count(app, state, |namespace| visibility.searches(namespace));
+    halted as u64 + counts.parked + counts.pending_approvals + counts.blocked_saves
+}
+
+/// The newest agents with each problem, up to `limit` for each.
+pub(crate) fn list(
+    app: &App,
+    state: &State,
+    request: &ApiRequest,
+    limit: usize,
+) -> Vec<OverviewAgent> {
     if !request.may_call(Op::AgentGet) {
         return Vec::new();
     }
@@ -47,9 +64,9 @@ pub(crate) fn list(app: &App, state: &State, request: &ApiRequest) -> Vec<Overvi
         .attention()
         .filter(|entry| visibility.searches(entry.namespace))
     {
-        parked.extend(entry.parked.iter().rev().take(SHOWN).copied());
-        halted.extend(agents.newest_halted(entry.namespace, SHOWN));
-        approvals.extend(entry.approvals.iter().rev().take(SHOWN).cloned());
+        parked.extend(entry.parked.iter().rev().take(limit).copied());
+        halted.extend(agents.newest_halted(entry.namespace, limit));
+        approvals.extend(entry.approvals.iter().rev().take(limit).cloned());
     }
     parked.sort_unstable();
     halted.sort_unstable();
@@ -77,10 +94,10 @@ pub(crate) fn list(app: &App, state: &State, request: &ApiRequest) -> Vec<Overvi
         ))
     });
     blocked
-        .take(SHOWN)
-        .chain(parked.into_iter().rev().filter_map(stopped).take(SHOWN))
-        .chain(halted.into_iter().rev().filter_map(stopped).take(SHOWN))
-        .chain(approvals.take(SHOWN))
+        .take(limit)
+        .chain(parked.into_iter().rev().filter_map(stopped).take(limit))
+        .chain(halted.into_iter().rev().filter_map(stopped).take(limit))
+        .chain(approvals.take(limit))
         .collect()
 }
 

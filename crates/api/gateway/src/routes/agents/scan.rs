@@ -39,13 +39,30 @@ pub(crate) trait AgentSelection: Sync {
 pub(crate) async fn collect<S: AgentSelection>(
     app: &App,
     selection: &S,
-    mut after: Option<AgentId>,
+    after: Option<AgentId>,
     limit: usize,
 ) -> Vec<S::Item> {
+    collect_within(app, selection, after, limit, u64::MAX)
+        .await
+        .0
+}
+
+/// Like [`collect`], but examines at most `candidates_left` agents. If more remain, it also returns
+/// the last one that it examined.
+pub(crate) async fn collect_within<S: AgentSelection>(
+    app: &App,
+    selection: &S,
+    mut after: Option<AgentId>,
+    limit: usize,
+    mut candidates_left: u64,
+) -> (Vec<S::Item>, Option<AgentId>) {
     let mut items = Vec::new();
     let scan = app.control.scan(|state, budget| {
         for (id, name) in selection.candidates(state, after) {
-            after = Some(id);
+            if candidates_left == 0 {
+                return ControlFlow::Break(after);
+            }
+            (after, candidates_left) = (Some(id), candidates_left - 1);
             budget.count_entry();
             if name.is_none_or(|name| selection.may_match(id, &name)) {
                 if !state.agents().is_resident(id) {
@@ -61,8 +78,8 @@ pub(crate) async fn collect<S: AgentSelection>(
                 return ControlFlow::Continue(());
             }
         }
-        ControlFlow::Break(())
+        ControlFlow::Break(None)
     });
-    scan.await;
-    items
+    let stopped_at = scan.await;
+    (items, stopped_at)
 }

@@ -65,6 +65,7 @@ pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<
         let listed = s.agents().types().filter(|of| {
             let program = s.version_program(of, of.current);
             access::shows(request, of)
+                && filter.search.matches(of.name.as_str(), of.id.0)
                 && program.is_some_and(|it| filter.matches(&it.instance.labels, &of.namespace))
         });
         Vec::from_iter(listed.map(|of| (Arc::clone(of), view(s, of))))

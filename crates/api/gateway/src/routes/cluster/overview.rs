@@ -12,6 +12,7 @@ use prism_control::{
 use prism_state::{State, Visibility};
 use prism_types::{Name, TimeMs, parse_duration};
 
+use super::attention::Attention;
 use super::overview_jobs;
 use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
@@ -40,7 +41,7 @@ pub(crate) async fn get(app: &App, request: &ApiRequest) -> ApiResult<Response<B
         let sandboxes = state.sandboxes().filter(|sandbox| {
             !sandbox.state.is_final() && visibility.searches(&sandbox.spec.namespace)
         });
-        let agents = attention::list(app, state, request);
+        let found = Attention::collect(app, state, request, now);
         Overview {
             now,
             window_ms: window.0,
@@ -59,8 +60,9 @@ pub(crate) async fn get(app: &App, request: &ApiRequest) -> ApiResult<Response<B
             agents: Some(attention::count(app, state, |namespace| {
                 visibility.searches(namespace)
             })),
-            needs_attention: Some(super::attention::list(state, request, &agents, now)),
-            agents_needing_attention: agents,
+            needs_attention: Some(found.items),
+            attention_totals: Some(found.totals),
+            agents_needing_attention: found.agents,
             throughput: throughput(&total),
             series: intervals.iter().map(point).collect(),
         }

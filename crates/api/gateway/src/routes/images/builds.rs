@@ -83,6 +83,7 @@ pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<
             .rev()
             .filter(|it| last.is_none_or(|id| it.id < id))
             .filter(|it| filter.matches(&Default::default(), &it.namespace))
+            .filter(|it| filter.search.matches(&it.name, it.id))
             .filter(|it| name.as_ref().is_none_or(|name| it.name == *name));
         let items = builds
             .take(limit + 1)

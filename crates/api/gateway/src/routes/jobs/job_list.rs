@@ -12,7 +12,9 @@ use prism_types::{JobId, JobState};
 use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
-use crate::handler::list::{Filter, Period, cursor, limit, order, page, tag};
+use crate::handler::list::{
+    Filter, Period, cursor, cursor_after, limit, order, page, scan_limit, tag,
+};
 
 /// The last position of the previous page: `ID` in creation order, otherwise `NUMBER.TEXT.ID`.
 struct JobCursor(JobPosition);
@@ -42,6 +44,7 @@ pub(crate) struct JobQuery {
     cursor_tag: String,
     after: Option<JobPosition>,
     limit: usize,
+    scan_limit: u64,
     with_counts: bool,
 }
 
@@ -62,6 +65,11 @@ impl JobQuery {
         if search.as_deref() == Some("") {
             let message = "query parameter search is empty; give it a value, or leave it out";
             return Err(ApiError::invalid(message).detail("field", "search"));
+        }
+        if query.text("scan_limit").is_some() && (sort.is_some() || query.flag("counts")) {
+            let message =
+                "sort and counts need every match; leave them out, or leave out scan_limit";
+            return Err(ApiError::invalid(message).detail("field", "scan_limit"));
         }
         let mut states = JobState::ALL.to_vec();
         states.retain(|state| query.matches_state(state.as_str()));
@@ -95,6 +103,7 @@ impl JobQuery {
             after: cursor::<JobCursor>(request, &cursor_tag)?.map(|it| it.0),
             cursor_tag,
             limit: limit(request)?,
+            scan_limit: scan_limit(request),
             with_counts: query.flag("counts"),
         })
     }
@@ -126,7 +135,7 @@ impl JobQuery {
         let mut scan = match (needs_all, self.with_counts) {
             (true, true) => JobScan::new(&any_state, self.order, None),
             (true, false) => JobScan::new(&self.indexed, self.order, None),
-            (false, _) => JobScan::new(&self.indexed, self.order, after),
+            (false, _) => JobScan::new(&self.indexed, self.order, after).at_most(self.scan_limit),
         };
         let mut found = FoundJobs::default();
         let page = app.control.scan(|state, budget| {
@@ -145,7 +154,11 @@ impl JobQuery {
             }
             ControlFlow::Break(self.render(state, std::mem::take(&mut found), &view))
         });
-        page.await
+        let mut page = page.await;
+        if let Some(id) = scan.stopped_at() {
+            page.next = Some(cursor_after(&self.cursor_tag, id));
+        }
+        page
     }
 
     /// Whether the counts or the order take a scan of all matches. An index serves only the filters

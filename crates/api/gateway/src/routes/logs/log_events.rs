@@ -39,12 +39,6 @@ async fn raw(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> 
 }
 
 pub(crate) async fn serve(app: &Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {
-    if request.query.number("attempt") == Some(0) {
-        return Err(ApiError::invalid(
-            "query parameter attempt is 0; attempts are numbered from 1",
-        )
-        .detail("field", "attempt"));
-    }
     let last = request.last_event_id();
     match (request.preferred_type(&[BYTES, EVENTS]), &last) {
         (BYTES, None)

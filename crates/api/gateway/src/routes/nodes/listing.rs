@@ -8,7 +8,6 @@ use axum::body::Body;
 use axum::http::Response;
 use prism_api::CountedPage;
 use prism_state::{Node, State};
-use prism_types::NodeId;
 
 use crate::app::App;
 use crate::handler::api_error::ApiResult;
@@ -61,12 +60,6 @@ pub(crate) async fn list_nodes(app: &App, request: &ApiRequest) -> ApiResult<Res
         list::limit(request)?,
         &request.query,
     );
-    let search = query
-        .text("search")
-        .unwrap_or_default()
-        .trim()
-        .to_lowercase();
-    let searched_id: Option<NodeId> = search.parse().ok();
     let sort = query
         .text("sort")
         .filter(|sort| *sort != "name")
@@ -83,7 +76,7 @@ pub(crate) async fn list_nodes(app: &App, request: &ApiRequest) -> ApiResult<Res
         let mut nodes: Vec<(SortKey<'_>, &Node)> = Vec::new();
         for node in state.nodes() {
             let (record, key) = (node.record(), sort_key(node, sort));
-            let is_found = record.name.as_str().contains(&search) || searched_id == Some(record.id);
+            let is_found = filter.search.matches(record.name.as_str(), record.id.0);
             if !is_found || !filter.matches_node(record) {
                 continue;
             }

@@ -55,6 +55,7 @@ pub fn view(state: &State, record: &InstanceRecord) -> SandboxView {
     SandboxView {
         attached: (!prism_types::is_default(&attached)).then(|| attached_view(&attached)),
         reserved_memory_bytes: (!record.state.is_final()).then_some(spec.reserves().memory.0),
+        required_rights: prism_state::AccessNeeds::of_sandbox_use(spec).ungranted(state),
         pause_idle_ms: spec.pause.idle.map(|time| time.0),
         id: record.id,
         name: spec.name.as_ref().map(ToString::to_string),
@@ -123,6 +124,10 @@ pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Resp
                         && filter.created.contains(Some(b.created))
                 })
                 .filter(|b| name.is_none() || name == b.spec.name.as_ref().map(|own| own.as_str()))
+                .filter(|b| {
+                    let name = b.spec.name.as_ref().map_or("", |own| own.as_str());
+                    filter.search.matches(name, b.id.0)
+                })
                 .filter(|b| all || !b.state.is_final() || b.is_parked() || kept && b.is_kept())
                 .filter(|b| filter.matches(&b.spec.labels, &b.spec.namespace))
                 .filter(|b| filter.matches_owner(s, b.id.0))

@@ -64,7 +64,7 @@ pub(super) fn attention(overview: &Overview) -> Table {
             item.name.as_str(),
             item.state.as_str(),
             item.kind.as_str(),
-            item.namespace.as_str(),
+            item.namespace.as_ref().map_or("", |name| name.as_str()),
             item.message.as_str(),
         ]);
     }

@@ -74,7 +74,7 @@ pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<
                     .is_some_and(|spec| filter.matches(&spec.labels, &spec.namespace))
             };
             s.schedules()
-                .filter(|it| is_listed(it.id))
+                .filter(|it| filter.search.matches(it.name.as_str(), it.id.0) && is_listed(it.id))
                 .map(|it| view(s, it, 1))
                 .collect()
         })

@@ -7,7 +7,7 @@ import { browserTest, proxy, server } from "../support/fixture.js";
 browserTest("a page reports a lost connection, then catches up and keeps typed text", async (tab) => {
   await tab.open("/ui/jobs");
   await tab.see("#connection[data-state=live]");
-  await tab.page.keyboard.type("/half-typed");
+  await tab.fill("Name or ID", "half-typed");
   tab.expectError(/net::ERR_/);
   proxy.cut();
   await tab.see("[role=status]", "Connection lost");

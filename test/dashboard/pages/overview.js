@@ -1,6 +1,7 @@
 // The overview and nodes. These tests run last, so the charts have data and the drain disturbs no other test.
 
 import { browserTest, server } from "../support/fixture.js";
+import { resources } from "../support/server.js";
 
 browserTest("three clicks lead from a red number to the log line", async (tab) => {
   const script = '[ "$PRISM_TASK_INDEX" != 7 ] || { echo "shard 7 is corrupt" >&2; exit 3; }';
@@ -14,6 +15,16 @@ browserTest("three clicks lead from a red number to the log line", async (tab) =
   await tab.navigate(tab.main.locator(".task-grid a.bad"));
   await tab.see(".log-lines", "shard 7 is corrupt");
   await tab.inspect("task");
+});
+
+browserTest("a crashing service needs attention until it is stopped", async (tab) => {
+  await server.api("/workloads/crasher", { workload: "crasher", command: ["sh", "-c", "exit 3"], resources }, "PUT");
+  await tab.open("/");
+  await tab.see("#attention tr", /crasher.*Degraded/s);
+  await tab.inspect("overview-attention");
+  await tab.follow("crasher", tab.page.locator("#attention"));
+  await tab.confirm("Stop");
+  await server.waitFor("/overview", (overview) => overview.needs_attention.every(({ name }) => name !== "crasher"));
 });
 
 browserTest("the page and its charts use the browser's time zone", async (tab) => {

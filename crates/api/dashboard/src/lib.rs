@@ -12,6 +12,7 @@ mod error;
 mod form;
 mod format;
 mod pages;
+mod permissions;
 mod router;
 mod ui;
 mod urls;

@@ -2,6 +2,7 @@
 
 use axum::Router;
 use axum::extract::Request;
+use axum::http::StatusCode;
 use axum::middleware::{Next, from_fn};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
@@ -13,6 +14,8 @@ use crate::{PageContext, PageError, PageResult, assets, pages};
 pub(crate) fn router() -> Router {
     pages::routes()
         .route("/ui/live", get(changes))
+        // Scripts ask this when a stream breaks. Without a session, the request ends earlier with 401.
+        .route("/ui/session", get(StatusCode::NO_CONTENT))
         .route("/ui", get(home))
         .route("/ui/", get(home))
         .route("/ui/resume", get(home))

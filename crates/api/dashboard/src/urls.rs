@@ -24,7 +24,9 @@ impl Location {
             path: uri.path().to_owned(),
             query: query
                 .into_owned()
-                .filter(|(_, value)| !value.is_empty())
+                .filter(|(name, value)| {
+                    !value.is_empty() && (name != "search" || !value.trim().is_empty())
+                })
                 .collect(),
         }
     }

@@ -1,6 +1,7 @@
 // Keeps the page current: the change feed reports what changed, and the page is fetched and merged.
 
 import { markUpdated, pageAge, showAge, showConnection } from "./connection.js";
+import { LoggedOutError, request } from "./login-state.js";
 import { merge } from "./merge.js";
 import { inSession } from "./session.js";
 
@@ -55,26 +56,21 @@ function dropFeed() {
   nextFetchAt = Math.max(nextFetchAt, lastNoticeAt + RETRY_MS);
 }
 
-/**
- * @param {"lost" | "expired"} state
- * @param {string} problem
- */
-function fail(state, problem) {
+/** @param {string} [problem] Absent if the login has ended, which `request` reports. */
+function fail(problem) {
   disconnect();
   isOutdated = true;
   nextFetchAt = performance.now() + RETRY_MS;
-  if (!document.hidden) showConnection(state, problem);
-  if (state === "expired") document.dispatchEvent(new Event("prism:logged-out"));
+  if (problem && !document.hidden) showConnection("lost", problem);
 }
 
 async function refresh() {
   const startedAt = performance.now();
-  const response = await fetch(inSession(location.href), { signal: AbortSignal.timeout(FETCH_TIMEOUT_MS) });
+  const response = await request(location.href, { signal: AbortSignal.timeout(FETCH_TIMEOUT_MS) });
   const text = await response.text();
-  if (response.status === 401) return fail("expired", "Your session has ended.");
   if (!response.ok) {
     const hasReason = response.headers.get("content-type")?.startsWith("text/plain");
-    return fail("lost", hasReason ? `Cannot update: ${text}.` : LOST);
+    return fail(hasReason ? `Cannot update: ${text}.` : LOST);
   }
   await merge(main, text);
   markUpdated();
@@ -94,7 +90,7 @@ function tick() {
   isOutdated = false;
   isFetching = true;
   refresh()
-    .catch(() => fail("lost", LOST))
+    .catch((error) => fail(error instanceof LoggedOutError ? undefined : LOST))
     .finally(() => {
       isFetching = false;
     });

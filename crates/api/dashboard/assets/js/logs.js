@@ -1,6 +1,7 @@
 // Connects the page's log viewer to its event stream, and resumes after interruptions.
 
 import { LogPane } from "./log-pane.js";
+import { isLoggedOut } from "./login-state.js";
 import { inSession } from "./session.js";
 
 /** A slow reader blocks a task's output, so above this rate the viewer disconnects and skips ahead. */
@@ -13,6 +14,7 @@ class LogViewer {
   #source;
   #decoder = new TextDecoder();
   #lastEventId = "";
+  #isChecking = false;
   #timer = 0;
   #retryMs = RETRY_MS.first;
   #rate = { since: 0, bytes: 0 };
@@ -36,13 +38,13 @@ class LogViewer {
   update() {
     const { state } = this.root.dataset;
     // A finished task prints again after a retry.
-    if (state === "failed" || (state === "ended" && !document.querySelector("[data-log-active]"))) return;
+    if (this.#isChecking || state === "failed" || (state === "ended" && !document.querySelector("[data-log-active]"))) return;
     if (document.hidden || !this.root.isConnected) this.#stop("paused", "Paused");
     else if (this.#pane.isFull) this.#stop("paused", "Paused until you scroll to the end");
     else if (!this.#source && !this.#timer) this.#connect();
   }
 
-  /** Stops retrying until the page is updated again. */
+  /** Stops retrying until the user has logged in again. */
   awaitLogin() {
     if (this.root.dataset.state !== "ended") this.#stop("logged-out", "Log in to keep following");
   }
@@ -63,8 +65,8 @@ class LogViewer {
       message: (data) => this.#receive(data),
       attempt: (data) => this.#pane.note(`Attempt ${data.attempt}`),
       gap: (data) => this.#pane.note(data.message),
-      broken: (data) => this.#retry(`Waiting: ${data.message}`),
-      refused: (data) => this.#stop("failed", data.message),
+      broken: (data) => this.#interrupted(() => this.#retry(`Waiting: ${data.message}`)),
+      refused: (data) => this.#interrupted(() => this.#stop("failed", data.message)),
       end: () => {
         this.#pane.write(this.#decoder.decode());
         this.#pane.draw();
@@ -77,8 +79,20 @@ class LogViewer {
         handle(JSON.parse(event.data));
       });
     }
-    // This event has no cause. The page's own updates tell an outage from an ended session.
-    source.addEventListener("error", () => this.#retry("Reconnecting…"));
+    source.addEventListener("error", () => this.#interrupted(() => this.#retry("Reconnecting…")));
+  }
+
+  /**
+   * The server also breaks a stream when the login ends, so that is ruled out first.
+   * @param {() => void} report
+   */
+  async #interrupted(report) {
+    this.#source?.close();
+    this.#isChecking = true;
+    const hasEnded = await isLoggedOut();
+    this.#isChecking = false;
+    if (hasEnded) this.awaitLogin();
+    else report();
   }
 
   /** @param {{text?: string, base64?: string}} data */
@@ -137,6 +151,7 @@ function update() {
 }
 
 document.addEventListener("prism:updated", update);
+document.addEventListener("prism:logged-in", update);
 document.addEventListener("prism:logged-out", () => viewer?.awaitLogin());
 document.addEventListener("visibilitychange", update);
 update();

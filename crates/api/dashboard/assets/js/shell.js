@@ -1,6 +1,7 @@
 // Behaviour of every page: the time zone, the search shortcut, confirmations and double clicks.
 
-import { basePath, inSession } from "./session.js";
+import { LoggedOutError, request } from "./login-state.js";
+import { basePath } from "./session.js";
 
 const DOUBLE_SUBMIT_MS = 2000;
 const IMPACT_TIMEOUT_MS = 15000;
@@ -19,10 +20,11 @@ if (section instanceof HTMLElement) {
 document.addEventListener("keydown", (event) => {
   if (event.key !== "/" || event.ctrlKey || event.metaKey || event.altKey) return;
   if (document.activeElement?.matches("input, textarea, select")) return;
-  const search = document.querySelector("input[type=search]");
+  const search = document.getElementById("site-search");
   if (search instanceof HTMLInputElement) {
     event.preventDefault();
     search.focus();
+    search.select();
   }
 });
 
@@ -51,11 +53,12 @@ async function showImpact({ target }) {
   button.disabled = true;
   try {
     const signal = AbortSignal.timeout(IMPACT_TIMEOUT_MS);
-    const response = await fetch(inSession(impact.dataset.source ?? ""), { signal });
+    const response = await request(impact.dataset.source ?? "", { signal });
     if (!response.ok) throw new Error(response.statusText);
     impact.textContent = await response.text();
-  } catch {
-    impact.textContent = "The effect on stored data could not be checked.";
+  } catch (error) {
+    const cause = error instanceof LoggedOutError ? `${error.message} ` : "";
+    impact.textContent = `${cause}The effect on stored data could not be checked.`;
   }
   button.disabled = false;
 }

@@ -1,6 +1,6 @@
 // Adds dropping of files and jumping to errors to the submit page.
 
-import { inSession } from "./session.js";
+import { LoggedOutError, request } from "./login-state.js";
 
 const form = /** @type {HTMLFormElement} */ (document.getElementById("spec-form"));
 const editor = /** @type {HTMLTextAreaElement} */ (document.getElementById("spec"));
@@ -15,9 +15,9 @@ async function loadSpecFile() {
   const body = new FormData();
   body.set("file", file);
   /** @type {{text?: string, error?: string}} */
-  const decoded = await fetch(inSession(form.dataset.textUrl ?? ""), { method: "POST", body })
+  const decoded = await request(form.dataset.textUrl ?? "", { method: "POST", body })
     .then(async (response) => (response.ok ? response.json() : { error: await response.text() }))
-    .catch(() => ({ error: `Cannot load ${file.name}.` }));
+    .catch((error) => ({ error: error instanceof LoggedOutError ? error.message : `Cannot load ${file.name}.` }));
   if (specFile.files?.[0] !== file) return;
   fileError.textContent = decoded.error ?? "";
   if (decoded.text === undefined) return;

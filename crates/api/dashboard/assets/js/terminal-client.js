@@ -1,6 +1,6 @@
 // Requests to one shell, through the dashboard's relay to the exec API.
 
-import { inSession } from "./session.js";
+import { LoggedOutError, request } from "./login-state.js";
 
 /**
  * @typedef {object} ExecEvent
@@ -19,16 +19,7 @@ const RETRY_FOR_MS = 30_000;
 const TEMPORARY_STATUSES = [408, 429, 502, 503, 504];
 
 /** A failure that repeating the request would not fix. */
-export class PermanentError extends Error {
-  /**
-   * @param {string} message
-   * @param {number} [status]
-   */
-  constructor(message, status) {
-    super(message);
-    this.status = status;
-  }
-}
+export class PermanentError extends Error {}
 
 /** Returns a valid exec ID. `crypto.randomUUID` does not exist on plain HTTP. */
 export function randomId() {
@@ -60,14 +51,13 @@ export class ShellClient {
     const url = new URL(this.pageUrl, location.href);
     url.pathname += `/${this.id}/${action}`;
     for (const [name, value] of Object.entries(query)) url.searchParams.set(name, String(value));
-    const response = await fetch(inSession(url), init);
+    const response = await request(url, init);
     if (response.ok) return response;
     const { status, headers } = response;
-    if (status === 401) throw new PermanentError("You are logged out. Reload the page to return to this shell.", status);
     // A proxy's error page is not worth showing.
     const isText = headers.get("content-type")?.startsWith("text/plain");
     const message = isText ? await response.text() : `HTTP status ${status}`;
-    throw TEMPORARY_STATUSES.includes(status) ? new Error(message) : new PermanentError(message, status);
+    throw TEMPORARY_STATUSES.includes(status) ? new Error(message) : new PermanentError(message);
   }
 
   /**
@@ -83,7 +73,7 @@ export class ShellClient {
         await this.#request(action, query, { method: "POST", body, signal });
         return;
       } catch (error) {
-        if (error instanceof PermanentError || signal.aborted) throw error;
+        if (error instanceof PermanentError || error instanceof LoggedOutError || signal.aborted) throw error;
         await backOff(failures);
       }
     }

@@ -1,8 +1,9 @@
 // Connects a terminal to one shell, and to the same shell again after an outage or a reload.
 
+import { LoggedOutError, isLoggedOut } from "./login-state.js";
 import { PermanentError, ShellClient, backOff, randomId } from "./terminal-client.js";
 
-/** @typedef {"connecting" | "connected" | "reconnecting" | "closed"} SessionState */
+/** @typedef {"connecting" | "connected" | "reconnecting" | "closed" | "logged-out"} SessionState */
 
 const REPLAY_BYTES = 1 << 20;
 const INPUT_CHUNK_BYTES = 16 << 10;
@@ -62,12 +63,12 @@ export class ShellSession {
       this.#save();
       message = await this.#follow();
     } catch (error) {
-      message = messageOf(error);
-      canResume = error instanceof PermanentError && error.status === 401;
+      canResume = error instanceof LoggedOutError;
+      message = canResume ? "Log in to return to this shell." : messageOf(error);
     }
     if (!canResume) sessionStorage.removeItem(this.storageKey);
     this.isClosed = true;
-    this.report("closed", message);
+    this.report(canResume ? "logged-out" : "closed", message);
   }
 
   /** @param {Uint8Array} bytes */
@@ -95,6 +96,7 @@ export class ShellSession {
   async #follow() {
     for (let failures = 0; ; failures++) {
       await untilVisible();
+      let failure;
       try {
         for await (const event of this.client.events(this.offsets)) {
           if (event.exit) return event.exit.message ? `The shell has exited: ${event.exit.message}` : "The shell has exited.";
@@ -107,8 +109,11 @@ export class ShellSession {
           await this.#show(event);
         }
       } catch (error) {
-        if (error instanceof PermanentError) throw error;
+        failure = error;
       }
+      // The server also breaks a stream when the login ends.
+      if (failure instanceof LoggedOutError || (await isLoggedOut())) throw new LoggedOutError();
+      if (failure instanceof PermanentError) throw failure;
       // A hidden tab closes its own stream.
       if (document.hidden) this.report("connecting", "Connecting…");
       else this.report("reconnecting", "Connection lost. Reconnecting to the same shell…");

@@ -4,7 +4,7 @@ import { FitAddon } from "../vendor/xterm-addon-fit/addon-fit.mjs";
 import { Terminal } from "../vendor/xterm/xterm.mjs";
 import { ShellSession, binaryBytes } from "./terminal-session.js";
 
-const TONES = { connecting: "muted", connected: "good", reconnecting: "warning", closed: "muted" };
+const TONES = { connecting: "muted", connected: "good", reconnecting: "warning", closed: "muted", "logged-out": "warning" };
 
 const container = /** @type {HTMLElement} */ (document.getElementById("terminal"));
 const statusLine = /** @type {HTMLElement} */ (document.getElementById("terminal-status"));
@@ -29,6 +29,7 @@ function connect() {
     statusLine.className = TONES[state];
     statusLine.textContent = message;
     button.textContent = state === "closed" ? "New shell" : "Close shell";
+    button.hidden = state === "logged-out";
   });
   terminal.reset();
   terminal.focus();
@@ -63,6 +64,10 @@ terminal.attachCustomKeyEventHandler((event) => {
 button.addEventListener("click", () => {
   if (session.isClosed) session = connect();
   else session.close();
+});
+
+document.addEventListener("prism:logged-in", () => {
+  if (container.dataset.state === "logged-out") session = connect();
 });
 
 screenReader.addEventListener("change", () => {

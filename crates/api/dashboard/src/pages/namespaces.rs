@@ -61,7 +61,7 @@ fn cells(cx: &PageContext, namespace: &NamespaceView) -> Vec<Cell> {
     let url = |action: &str| cx.url(&format!("/ui/namespaces/{name}/{action}"));
     let delete = Action::new(cx, Op::NamespaceRemove, "Delete", url("delete"))
         .with_impact(cx, name)
-        .when(name.as_str() != "default")
+        .when(name.as_str() != "default" && used.cpu.0 == 0)
         .confirm(format!(
             "Delete namespace {name} with its finished jobs and snapshots?"
         ));

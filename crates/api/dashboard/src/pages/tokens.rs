@@ -53,17 +53,12 @@ async fn list(cx: PageContext) -> PageResult {
     for token in &page.items {
         table.row(token.id, cells(&cx, token));
     }
-    let mut layout = Layout::new("Tokens").live("tokens");
-    if cx.can(Op::OrphanList) {
-        layout = layout.link("Orphans", cx.url("/ui/tokens/orphans"));
-    }
-    if cx.can(Op::UserList) {
-        layout = layout.link("Users", cx.url("/ui/tokens/users"));
-    }
-    if cx.can(Op::TokenCreate) {
-        layout = layout.link("New token", cx.url("/ui/tokens/new"));
-    }
-    layout.render(&cx, &table)
+    Layout::new("Tokens")
+        .link_for(&cx, Op::OrphanList, "Orphans", cx.url("/ui/tokens/orphans"))
+        .link_for(&cx, Op::UserList, "Users", cx.url("/ui/tokens/users"))
+        .link_for(&cx, Op::TokenCreate, "New token", cx.url("/ui/tokens/new"))
+        .live("tokens")
+        .render(&cx, &table)
 }
 
 fn cells(cx: &PageContext, token: &TokenView) -> Vec<Cell> {

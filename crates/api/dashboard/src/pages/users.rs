@@ -31,7 +31,12 @@ async fn list(cx: PageContext) -> PageResult {
             "Revoke all tokens of {}? They can log in again while the provider allows it.",
             user.name
         );
-        let revoke = Action::new(&cx, Op::TokenRevoke, "Revoke", url).when(user.role.is_some());
+        // An administrator of some namespaces cannot revoke access to others.
+        let is_covered = cx.caller().namespaces.as_ref().is_none_or(|own| {
+            (user.namespaces.as_ref()).is_some_and(|all| all.iter().all(|name| own.contains(name)))
+        });
+        let revoke = Action::new(&cx, Op::TokenRevoke, "Revoke", url)
+            .when(user.role.is_some() && is_covered);
         let cells = vec![
             Cell::text(&user.name).note(&user.subject),
             Cell::optional(user.role),

@@ -5,6 +5,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use askama::Template;
 use askama::filters::HtmlSafe;
 use prism_api::Op;
+use prism_types::Right;
 
 use crate::PageContext;
 
@@ -13,7 +14,8 @@ use crate::PageContext;
 #[template(path = "ui/action.html")]
 pub(crate) struct Action {
     op: Op,
-    visible: bool,
+    is_allowed: bool,
+    applies: bool,
     label: String,
     url: String,
     primary: bool,
@@ -36,7 +38,8 @@ impl Action {
     pub(crate) fn new(cx: &PageContext, op: Op, label: impl ToString, url: String) -> Self {
         Self {
             op,
-            visible: cx.can(op),
+            is_allowed: cx.can(op),
+            applies: true,
             label: label.to_string(),
             url,
             primary: false,
@@ -47,15 +50,21 @@ impl Action {
         }
     }
 
+    /// Hides the action unless the resource's state and owner permit it.
     pub(crate) fn when(mut self, applies: bool) -> Self {
-        self.visible &= applies;
+        self.applies &= applies;
         self
     }
 
-    /// Hides the action unless the user's role in the resource's namespace allows it.
+    /// Uses the user's role in the resource's namespace instead of the selected one.
     pub(crate) fn within(mut self, cx: &PageContext, namespace: &str) -> Self {
-        self.visible &= cx.caller().may_in(self.op, namespace);
+        self.is_allowed = cx.can_in(self.op, namespace);
         self
+    }
+
+    /// Hides the action unless the token has the resource's `required_rights`.
+    pub(crate) fn needing(self, cx: &PageContext, rights: Option<&[Right]>) -> Self {
+        self.when(cx.has_rights(rights))
     }
 
     /// Asks before submitting.

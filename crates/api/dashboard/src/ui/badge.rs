@@ -37,8 +37,11 @@ impl Tone {
             | "RETRYING"
             | "ROLLED_BACK"
             | "ROLLING_BACK"
-            | "SUSPECT" => Self::Warning,
-            "FAILED" | "HALTED" | "LOST" | "OFFLINE" | "UNHEALTHY" => Self::Bad,
+            | "SUSPECT"
+            | "WARNING" => Self::Warning,
+            "CRITICAL" | "FAILED" | "HALTED" | "LOST" | "OFFLINE" | "REFUSED" | "UNHEALTHY" => {
+                Self::Bad
+            }
             _ => Self::Muted,
         }
     }

@@ -130,6 +130,12 @@ impl Cell {
         self
     }
 
+    /// Leaves only the text of a link to a section that the user may not see.
+    pub(crate) fn checked(mut self, cx: &PageContext) -> Self {
+        self.href = self.href.filter(|href| super::is_reachable(cx, href));
+        self
+    }
+
     pub(crate) fn tone(mut self, tone: Tone) -> Self {
         self.tone = Some(tone);
         self

@@ -53,6 +53,14 @@ impl Filters {
         self
     }
 
+    /// Like [`Self::search`], for a filter that only links set. It appears while it has a value.
+    pub(crate) fn linked(self, param: &str, label: &str) -> Self {
+        match self.hidden.iter().any(|(name, _)| name == param) {
+            true => self.search(param, label),
+            false => self,
+        }
+    }
+
     pub(crate) fn select(
         mut self,
         param: &str,

@@ -5,10 +5,11 @@ use std::fmt::Display;
 use askama::Template;
 use axum::http::StatusCode;
 use axum::response::{Html, IntoResponse, Response};
+use prism_api::Op;
 
 use super::navigation::{self, Navigation};
 use super::{Action, Badge, Link, Tabs};
-use crate::{PageContext, PageError, PageResult};
+use crate::{PageContext, PageError, PageResult, format};
 
 const BASE_STYLES: [&str; 5] = [
     "css/theme.css",
@@ -49,6 +50,7 @@ struct Document {
     navigation: Navigation,
     page: Layout,
     body: String,
+    filter_problem: Option<String>,
     feed_url: String,
     rendered: String,
     time_zone: String,
@@ -106,10 +108,24 @@ impl Layout {
         self
     }
 
-    /// Adds a link beside the actions.
+    /// Adds a link beside the actions, unless it leads to a section that the user may not see.
     pub(crate) fn link(mut self, label: impl ToString, href: String) -> Self {
         self.links.push(Link::new(label, href, false));
         self
+    }
+
+    /// Like [`Self::link`], for a page that needs more than access to its section.
+    pub(crate) fn link_for(
+        self,
+        cx: &PageContext,
+        op: Op,
+        label: impl ToString,
+        href: String,
+    ) -> Self {
+        match cx.can(op) {
+            true => self.link(label, href),
+            false => self,
+        }
     }
 
     pub(crate) fn tabs(mut self, tabs: Tabs) -> Self {
@@ -134,12 +150,20 @@ impl Layout {
         self
     }
 
+    /// Takes the status of the error that a form shows, if there is one.
+    pub(crate) fn status_of(self, error: Option<&PageError>) -> Self {
+        self.status(error.map_or(StatusCode::OK, |it| it.status))
+    }
+
     /// `body` is inserted as HTML, so it must be a template or a component.
     pub(crate) fn render(mut self, cx: &PageContext, body: &dyn Display) -> PageResult {
         if let Some(parent) = navigation::parent(cx) {
             self.crumbs.insert(0, parent);
         }
+        self.links
+            .retain(|link| navigation::is_reachable(cx, &link.href));
         let document = Document {
+            filter_problem: cx.filter_problem().map(format::capitalize),
             head: Head::new(&cx.location().base, &self.title, &self.assets),
             navigation: Navigation::new(cx),
             page: self,

@@ -20,7 +20,7 @@ pub(crate) use explain::Explain;
 pub(crate) use facts::Facts;
 pub(crate) use filters::Filters;
 pub(crate) use layout::{Layout, standalone};
-pub(crate) use navigation::first_allowed_page;
+pub(crate) use navigation::{first_allowed_page, is_reachable};
 pub(crate) use table::{Column, Table};
 pub(crate) use tabs::Tabs;
 

@@ -28,7 +28,9 @@ const GROUPS: &[&[Section]] = &[
         ("Workloads", "/ui/workloads", Op::WorkloadList),
         ("Stacks", "/ui/stacks", Op::StackList),
         ("Builds", "/ui/builds", Op::BuildList),
+        ("Images", "/ui/images", Op::ImageList),
         ("Volumes", "/ui/volumes", Op::VolumeList),
+        ("Secrets", "/ui/secrets", Op::SecretList),
         ("Sandboxes", "/ui/sandboxes", Op::SandboxList),
         ("Agents", "/ui/agents", Op::AgentList),
     ],
@@ -39,6 +41,7 @@ const GROUPS: &[&[Section]] = &[
         ("Audit", "/ui/audit", Op::OrphanList),
     ],
 ];
+const SEARCH: &str = "/ui/search";
 const SUBMIT: &str = "/ui/submit";
 const ALL_NAMESPACES: &str = "All namespaces";
 
@@ -47,6 +50,11 @@ const ALL_NAMESPACES: &str = "All namespaces";
 pub(super) struct Navigation {
     base: String,
     home: String,
+    search_url: String,
+    /// The text of the current search.
+    searched: String,
+    /// Kept by the search, although it covers all namespaces.
+    selected_namespace: Option<String>,
     namespace: String,
     namespaces: Vec<Link>,
     namespaces_url: Option<String>,
@@ -70,6 +78,11 @@ impl Navigation {
         Self {
             base: cx.location().base.clone(),
             home: cx.url("/"),
+            search_url: cx.url_in(SEARCH, ""),
+            searched: (cx.query("q").filter(|_| is_under(cx, SEARCH)))
+                .unwrap_or_default()
+                .to_owned(),
+            selected_namespace: cx.query("namespace").map(str::to_owned),
             namespace: cx.namespace().unwrap_or(ALL_NAMESPACES).to_owned(),
             namespaces: namespace_links(cx),
             namespaces_url: cx.can(Op::NamespaceList).then(|| cx.url("/ui/namespaces")),
@@ -102,6 +115,14 @@ pub(super) fn parent(cx: &PageContext) -> Option<Link> {
     (cx.location().path != path).then(|| Link::new(label, cx.url(path), false))
 }
 
+/// Whether the user may see the section that a link leads to. Other links count as reachable.
+pub(crate) fn is_reachable(cx: &PageContext, href: &str) -> bool {
+    let target = href.strip_prefix(&cx.location().base).unwrap_or(href);
+    let path = target.split(['?', '#']).next().unwrap_or_default();
+    let mut sections = GROUPS.iter().copied().flatten();
+    sections.all(|(_, section, op)| !contains(section, path) || cx.caller().may(*op))
+}
+
 fn section(cx: &PageContext) -> Option<Section> {
     GROUPS
         .iter()
@@ -112,7 +133,11 @@ fn section(cx: &PageContext) -> Option<Section> {
 }
 
 fn is_under(cx: &PageContext, path: &str) -> bool {
-    let rest = cx.location().path.strip_prefix(path);
+    contains(path, &cx.location().path)
+}
+
+fn contains(section: &str, path: &str) -> bool {
+    let rest = path.strip_prefix(section);
     rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
@@ -140,6 +165,16 @@ fn namespace_links(cx: &PageContext) -> Vec<Link> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_scoped_token_reaches_only_its_sections() {
+        let cx = PageContext::for_test("/ui/jobs")
+            .with_caller(|caller| caller.resources = Some(vec![prism_types::Noun::Jobs]));
+        assert!(is_reachable(&cx, "/prism/ui/jobs/a?state=FAILED"));
+        assert!(is_reachable(&cx, "https://app.test/ui/nodes"));
+        assert!(!is_reachable(&cx, "/prism/ui/events?subject=a"));
+        assert!(!is_reachable(&cx, "/prism/?namespace=lab"));
+    }
 
     #[test]
     fn every_kind_of_work_has_a_section() {

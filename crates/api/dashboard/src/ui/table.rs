@@ -153,6 +153,7 @@ impl Table {
     /// Adds a row. Live updates match rows by `key`.
     pub(crate) fn row(&mut self, key: impl ToString, cells: Vec<Cell>) {
         let classes = self.headings.iter().map(|heading| heading.class.clone());
+        let cells = cells.into_iter().map(|cell| cell.checked(&self.cx));
         self.rows.push(Row {
             id: format!("{}-{}", self.id, segment(&key.to_string())),
             cells: classes.zip(cells).collect(),
@@ -162,7 +163,11 @@ impl Table {
     fn placeholder(&self) -> &str {
         if self.first_page.is_some() {
             "There are no more rows."
-        } else if self.toolbar.as_ref().is_some_and(Filters::is_active) {
+        } else if self
+            .toolbar
+            .as_ref()
+            .is_some_and(|filters| filters.is_active() || self.cx.filter_problem().is_some())
+        {
             "Nothing matches these filters."
         } else {
             &self.empty_text

@@ -31,7 +31,7 @@ pub(super) fn add_buttons(
     if has_spent_models && models.is_some_and(|budget| can_change(cx, budget)) {
         layout = layout.link("Raise model budget…", budget_url(cx, &agent.id.to_string()));
     }
-    if can_resume && needs_form && cx.can(Op::AgentResume) {
+    if can_resume && needs_form && cx.can_in(Op::AgentResume, &agent.namespace) {
         layout = layout.link("Resume…", url("/resume"));
     }
     let resume =

@@ -22,7 +22,6 @@ const CURSOR: &str = "approvals";
 #[template(path = "agents/approvals.html")]
 pub(super) struct Approvals {
     cards: Vec<ApprovalCard>,
-    can_answer: bool,
     /// The agent whose page shows the approvals; empty on the list.
     from_agent: String,
     from_namespace: String,
@@ -42,6 +41,7 @@ struct ApprovalCard {
     asked: Cell,
     expires: Option<Cell>,
     url: String,
+    can_answer: bool,
 }
 
 impl Approvals {
@@ -65,7 +65,6 @@ impl Approvals {
                 .into_iter()
                 .map(|approval| card(cx, approval))
                 .collect(),
-            can_answer: cx.can(Op::AgentApprove),
             from_agent: selected(cx),
             from_namespace: cx.query("namespace").unwrap_or_default().to_owned(),
             first_page: cx.query(CURSOR).map(|_| cx.here(&[(CURSOR, "")])),
@@ -86,6 +85,7 @@ fn card(cx: &PageContext, approval: ApprovalView) -> ApprovalCard {
         asked: Cell::ago(cx, approval.created),
         expires: approval.expires.map(|at| Cell::ago(cx, at)),
         url: cx.url_in(&format!("{path}/approvals/{id}"), namespace),
+        can_answer: cx.can_in(Op::AgentApprove, namespace.as_str()),
         prompt: approval.prompt,
         step: StepLabel::of(&approval.step, "approval", None).name,
     }

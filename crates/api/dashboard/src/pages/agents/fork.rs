@@ -3,7 +3,7 @@
 use askama::Template;
 use axum::http::StatusCode;
 use prism_api::agent::{AgentForked, AgentView, ForkBody, ForkPlan, LaterTurn, StepState};
-use prism_api::{Op, Role, routes};
+use prism_api::{Op, routes};
 
 use super::{agent_url, fetch_agent, send, subpage};
 use crate::ui::{Cell, Column, Table};
@@ -23,10 +23,8 @@ pub(super) struct ForkPage {
 
 /// The address of the form, if the caller may fork the agent.
 pub(super) fn url(cx: &PageContext, agent: &AgentView, turn: u64) -> Option<String> {
-    let caller = cx.caller();
-    let is_owner = agent.owner.as_ref().is_none_or(|it| *it == caller.name);
-    let is_allowed = caller.may_in(Op::AgentFork, &agent.namespace)
-        && (is_owner || caller.role >= Role::Operator);
+    let is_allowed =
+        cx.can_in(Op::AgentFork, &agent.namespace) && cx.acts_as_owner(agent.owner.as_deref());
     (is_allowed && agent.parent.is_none())
         .then(|| agent_url(cx, agent, "/fork", &[("at", turn.to_string().as_str())]))
 }

@@ -46,11 +46,12 @@ pub(super) async fn list(cx: PageContext) -> PageResult {
             .query("type")
             .map_or("Agents".to_owned(), |of| format!("Agents of type {of}")),
     };
-    Layout::new(title)
-        .asset(STYLE)
-        .asset("js/approvals.js")
-        .live("agents")
-        .render(&cx, &page)
+    let layout = Layout::new(title).asset(STYLE).asset("js/approvals.js");
+    // A search can read every agent's name, so it must not repeat by itself.
+    match cx.query("search") {
+        Some(_) => layout.render(&cx, &page),
+        None => layout.live("agents").render(&cx, &page),
+    }
 }
 
 pub(super) fn table(cx: &PageContext, label: &str, agents: &[AgentView]) -> Table {

@@ -1,7 +1,7 @@
 //! Returns an agent's type to an earlier version.
 
 use prism_api::agent::{AgentTypeRollbackBody, AgentTypeState, AgentTypeView, AgentView};
-use prism_api::{Op, Role, routes};
+use prism_api::{Op, routes};
 
 use super::{agent_url, fetch_agent};
 use crate::api::PageRequest;
@@ -25,8 +25,6 @@ pub(super) async fn fetch_type(
 /// The form names the version, so that a second click or another deploy cannot change the target.
 pub(super) fn button(cx: &PageContext, agent: &AgentView, of: &AgentTypeView) -> Option<Action> {
     let version = of.rollback_version?;
-    let caller = cx.caller();
-    let is_owner = of.owner.as_ref().is_none_or(|owner| *owner == caller.name);
     let url = agent_url(cx, agent, "/rollback", &[]);
     let question = format!(
         "Roll back the type {} from version {} to version {version}? It has {}.",
@@ -38,7 +36,7 @@ pub(super) fn button(cx: &PageContext, agent: &AgentView, of: &AgentTypeView) ->
         .within(cx, &agent.namespace)
         .hidden("version", version)
         .confirm(question)
-        .when(of.state != AgentTypeState::Removing && (is_owner || caller.role >= Role::Operator));
+        .when(of.state != AgentTypeState::Removing && cx.acts_as_owner(of.owner.as_deref()));
     Some(action)
 }
 

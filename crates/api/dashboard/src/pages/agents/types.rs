@@ -3,12 +3,16 @@
 use prism_api::agent::{AgentTypeView, AgentView};
 use prism_api::{Page, routes};
 
+use crate::api::PageRequest;
 use crate::ui::{Cell, Column, Table};
 use crate::{PageContext, PageResult};
 
 /// Returns `None` if there are no types.
 pub(super) async fn table(cx: &PageContext) -> PageResult<Option<Table>> {
-    let page: Page<AgentTypeView> = routes::AgentTypeList.call(cx).await?;
+    let page: Page<AgentTypeView> = routes::AgentTypeList
+        .forward(cx, &["search"])
+        .call(cx)
+        .await?;
     let columns = vec![
         Column::text("Name"),
         Column::text("State"),

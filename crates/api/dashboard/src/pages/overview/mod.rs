@@ -12,7 +12,7 @@ use prism_api::{
 };
 
 use crate::api::PageRequest;
-use crate::ui::{Cell, Column, Layout, Table, Tabs, Tone, first_allowed_page};
+use crate::ui::{Cell, Column, Layout, Table, Tabs, Tone, first_allowed_page, is_reachable};
 use crate::{PageContext, PageResult, format};
 
 const RECENT_EVENTS: u32 = 10;
@@ -25,7 +25,7 @@ pub(crate) fn routes() -> Router {
 #[template(path = "overview/show.html")]
 struct OverviewPage {
     stats: Vec<stats::Stat>,
-    attention: Option<Table>,
+    attention: Option<attention::AttentionSection>,
     windows: Tabs,
     /// Rendered and escaped HTML.
     charts: Vec<String>,
@@ -47,7 +47,7 @@ async fn show(cx: PageContext) -> PageResult {
         return cx.redirect(&cx.url(path));
     }
     let overview: Overview = routes::OverviewGet
-        .forward(&cx, &["window"])
+        .forward(&cx, &["window", attention::LIMIT_PARAM])
         .call(&cx)
         .await?;
     let events: Option<EventPage> = routes::EventList
@@ -57,7 +57,7 @@ async fn show(cx: PageContext) -> PageResult {
         .optional(&cx)
         .await?;
     Layout::new("Overview")
-        .live("jobs nodes workloads sandboxes agents events")
+        .live("jobs nodes workloads schedules sandboxes agents events")
         .asset("js/chart.js")
         .render(&cx, &page(&cx, &overview, events))
 }
@@ -76,9 +76,12 @@ fn page(cx: &PageContext, overview: &Overview, events: Option<EventPage>) -> Ove
     let mut stats = stats::headline(cx, overview, selected);
     stats.extend(stats::other_work(cx, overview));
     stats.extend(attention::stats(cx, overview));
+    for stat in &mut stats {
+        stat.href.take_if(|href| !is_reachable(cx, href));
+    }
     OverviewPage {
         stats,
-        attention: attention::table(cx, overview),
+        attention: attention::section(cx, overview),
         windows,
         charts: charts::render(overview, cx.time_zone()),
         partial_since: overview.partial_since().map(|start| cx.time(start)),
@@ -204,6 +207,25 @@ mod tests {
             ..Overview::sample()
         });
         assert!(html.contains("/ui/workloads/db"), "{html}");
+    }
+
+    #[test]
+    fn an_incomplete_list_gives_the_total_and_offers_more() {
+        let total = prism_api::AttentionTotal {
+            kind: "workload".to_owned(),
+            total: 40,
+        };
+        let html = html(&Overview {
+            attention_totals: Some(vec![total]),
+            ..Overview::sample()
+        });
+        for part in [
+            "40 workloads",
+            "Showing 1 of 40",
+            "/prism/?attention_limit=100",
+        ] {
+            assert!(html.contains(part), "{part}: {html}");
+        }
     }
 
     #[test]

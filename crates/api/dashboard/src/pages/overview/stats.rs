@@ -9,7 +9,7 @@ pub(super) struct Stat {
     pub(super) label: String,
     pub(super) value: String,
     pub(super) note: String,
-    pub(super) href: String,
+    pub(super) href: Option<String>,
     pub(super) tone: Option<Tone>,
 }
 
@@ -18,7 +18,7 @@ fn stat(label: &str, count: u64, note: String, href: String) -> Stat {
         label: label.to_owned(),
         value: format::count(count),
         note,
-        href,
+        href: Some(href),
         tone: None,
     }
 }

@@ -28,7 +28,7 @@ pub(crate) fn routes() -> Router {
 
 async fn list(cx: PageContext) -> PageResult {
     let page: Page<PipelineView> = routes::PipelineList
-        .forward(&cx, &["name", "state"])
+        .forward(&cx, &["search", "name", "state"])
         .paged(&cx)
         .call(&cx)
         .await?;
@@ -42,7 +42,8 @@ async fn list(cx: PageContext) -> PageResult {
         Column::number("Submitted"),
     ];
     let filters = Filters::new(&cx)
-        .search("name", "Exact name")
+        .search("search", "Name or ID")
+        .linked("name", "Exact name")
         .select("state", "State", RUN_STATES);
     let mut table = Table::new(&cx, "Pipeline runs", columns)
         .filters(filters)

@@ -39,14 +39,20 @@ fn title(sandbox: &SandboxView) -> String {
         .unwrap_or_else(|| sandbox.id.to_string())
 }
 
+/// Whether to offer an operation that reaches the sandbox's files or processes.
+fn can_enter(cx: &PageContext, sandbox: &SandboxView, op: Op) -> bool {
+    cx.can_in(op, &sandbox.namespace) && cx.has_rights(sandbox.required_rights.as_deref())
+}
+
 /// The title and tabs of a sandbox's pages. `current` is the page's path below the sandbox.
 pub(super) fn layout(cx: &PageContext, sandbox: &SandboxView, current: &str) -> Layout {
     let is_running = sandbox.status == InstanceState::Running && !sandbox.paused;
+    let can_enter = |op: Op| is_running && can_enter(cx, sandbox, op);
     let mut tabs = Tabs::new("Sandbox");
     for (label, suffix, available) in [
         ("Details", "", true),
-        ("Files", "/files", is_running && cx.can(Op::FileEntries)),
-        ("Terminal", "/terminal", is_running && cx.can(Op::ExecStart)),
+        ("Files", "/files", can_enter(Op::FileEntries)),
+        ("Terminal", "/terminal", can_enter(Op::ExecStart)),
     ] {
         if available || suffix == current {
             tabs = tabs.tab(label, sandbox_url(cx, sandbox, suffix), suffix == current);
@@ -56,7 +62,8 @@ pub(super) fn layout(cx: &PageContext, sandbox: &SandboxView, current: &str) -> 
 }
 
 async fn list(cx: PageContext) -> PageResult {
-    let request = routes::SandboxList.forward(&cx, &["name", "label", "state"]);
+    let request = routes::SandboxList.forward(&cx, &["search", "name", "label", "state"]);
+    let request = request.flag("all", cx.query("search").is_some());
     let page: Page<SandboxView> = request.query("kept", true).paged(&cx).call(&cx).await?;
     let columns = vec![
         Column::text("Name"),
@@ -69,7 +76,8 @@ async fn list(cx: PageContext) -> PageResult {
         Column::wide("Message").secondary(),
     ];
     let filters = Filters::new(&cx)
-        .search("name", "Exact name")
+        .search("search", "Name or ID")
+        .linked("name", "Exact name")
         .search("label", "Label (key=value)")
         .select("state", "State", InstanceState::ALL);
     let mut table = Table::new(&cx, "Sandboxes", columns)
@@ -89,13 +97,14 @@ async fn list(cx: PageContext) -> PageResult {
         ];
         table.row(sandbox.id, row);
     }
+    let create = Action::new(
+        &cx,
+        Op::SandboxCreate,
+        "New sandbox",
+        cx.url("/ui/sandboxes"),
+    );
     Layout::new("Sandboxes")
-        .action(Action::new(
-            &cx,
-            Op::SandboxCreate,
-            "New sandbox",
-            cx.url("/ui/sandboxes"),
-        ))
+        .action(create.within(&cx, cx.submission_namespace()))
         .live("sandboxes")
         .render(&cx, &table)
 }

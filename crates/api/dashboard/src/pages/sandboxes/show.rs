@@ -38,12 +38,14 @@ pub(super) async fn show(cx: PageContext) -> PageResult {
         .with_impact(&cx, sandbox.id)
         .confirm(format!("Delete {name} and its files?"))
         .when(is_kept || !sandbox.status.is_final());
+    let rights = sandbox.required_rights.as_deref();
     let can_pause = sandbox.pausable && sandbox.status == InstanceState::Running;
     layout(&cx, &sandbox, "")
         .badge(Badge::state(sandbox.shown_status()))
         .action(
             action(Op::SandboxStart, "Start", "/start")
                 .when(is_kept)
+                .needing(&cx, rights)
                 .primary(),
         )
         .action(
@@ -52,7 +54,11 @@ pub(super) async fn show(cx: PageContext) -> PageResult {
                 .primary(),
         )
         .action(action(Op::SandboxPause, "Pause", "/pause").when(can_pause && !sandbox.paused))
-        .action(action(Op::SandboxFork, "Fork", "/fork").when(can_pause))
+        .action(
+            action(Op::SandboxFork, "Fork", "/fork")
+                .when(can_pause)
+                .needing(&cx, rights),
+        )
         .action(stop)
         .action(delete)
         .live("sandboxes")

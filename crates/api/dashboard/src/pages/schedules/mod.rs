@@ -49,7 +49,7 @@ fn run_result(cx: &PageContext, run: &ScheduleRunView) -> Cell {
 
 async fn list(cx: PageContext) -> PageResult {
     let page: Page<ScheduleView> = routes::ScheduleList
-        .forward(&cx, &["label"])
+        .forward(&cx, &["search", "label"])
         .paged(&cx)
         .call(&cx)
         .await?;
@@ -63,7 +63,11 @@ async fn list(cx: PageContext) -> PageResult {
         Column::wide("Warning").secondary(),
     ];
     let mut table = Table::new(&cx, "Schedules", columns)
-        .filters(Filters::new(&cx).search("label", "Label (key=value)"))
+        .filters(
+            Filters::new(&cx)
+                .search("search", "Name or ID")
+                .search("label", "Label (key=value)"),
+        )
         .empty("No schedules found. Submit a job file with a schedule to create one.")
         .next(page.next);
     for schedule in &page.items {

@@ -86,6 +86,7 @@ fn layout(cx: &PageContext, sweep: &SweepView) -> Layout {
             label,
             cx.url(&format!("/ui/sweeps/{}/{name}", sweep.id)),
         )
+        .within(cx, sweep.namespace.as_str())
     };
     let is_active = !sweep.status.is_final();
     let is_paused = is_active && sweep.paused;

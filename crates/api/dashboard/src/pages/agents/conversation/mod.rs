@@ -67,7 +67,8 @@ impl Conversation {
                 .map(|turn| TurnCard::new(cx, agent, turn, &calls))
                 .collect(),
             notices: calls.notices,
-            has_approvals: !agent.approvals.is_empty() && cx.can(Op::AgentApprove),
+            has_approvals: !agent.approvals.is_empty()
+                && cx.can_in(Op::AgentApprove, &agent.namespace),
             earlier_url: page
                 .next
                 .map(|cursor| cx.here(&[("cursor", cursor.as_str())])),

@@ -31,7 +31,7 @@ _EXPORTS = {
     "compute.process": "CompletedProcess Process",
     "compute.sandbox": "FileInfo Sandbox",
     "errors": "ApiError Cancelled PermanentError PrismError StepFailed StepTimeout Stopped UsageError "
-    "AgentBlocked StepCancelled TurnFailed WorkFailed",
+    "AdoptionConflict AgentBlocked StepCancelled TurnFailed WorkFailed",
 }
 
 if TYPE_CHECKING:
@@ -99,6 +99,7 @@ if TYPE_CHECKING:
     from .compute.process import CompletedProcess as CompletedProcess, Process as Process
     from .compute.sandbox import FileInfo as FileInfo, Sandbox as Sandbox
     from .errors import (
+        AdoptionConflict as AdoptionConflict,
         AgentBlocked as AgentBlocked,
         ApiError as ApiError,
         Cancelled as Cancelled,

@@ -96,6 +96,10 @@ class StepCancelled(StepFailed):
     """The program cancelled the step or its fiber."""
 
 
+class AdoptionConflict(StepFailed):
+    """Adopting a fork would lose the actor's own work, or a step needs the files after `prism.adopt`."""
+
+
 class PermanentError(PrismError):
     """Raise this in a step to fail it without another attempt. The caller gets `StepFailed`."""
 

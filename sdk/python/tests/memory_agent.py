@@ -21,7 +21,8 @@ from prism.testing.records import AgentRecord
 
 class MemoryAgent:
     def __init__(self, seed=0):
-        self.cluster, self.calls = Cluster(forks=mock.Mock()), []
+        forks = mock.Mock(**{"refusal_after_adoption.return_value": None})
+        self.cluster, self.calls = Cluster(forks=forks), []
         self.record = self.cluster.agents["main"] = AgentRecord(self.cluster, "main", None)
         self.steps = self.record.steps
         self.features = ["replay"]

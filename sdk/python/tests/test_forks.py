@@ -52,7 +52,7 @@ def announce() -> None:
 
 LAST_ACTS = {
     "read": read,
-    "checkpoint": prism.checkpoint,
+    "scribble": lambda: (prism.directory() / "note").write_text("own"),
     "fork": lambda: prism.fork("next"),
     "announce": announce,
 }
@@ -87,6 +87,24 @@ class Writer(prism.Actor):
         return str(best)
 
     @prism.method
+    def judge(self, text: str, overwrite: bool = False) -> str:
+        fork = self.at(prism.fork("a"))
+        fork.attempt("theirs")
+        write(text)
+        try:
+            prism.adopt(fork, overwrite_files=overwrite)
+        except prism.AdoptionConflict:
+            return "refused"
+        return "adopted"
+
+    @prism.method
+    def hurry(self) -> None:
+        fork = self.at(prism.fork("a"))
+        fork.attempt("theirs")
+        prism.adopt.start(fork)
+        self.drafts.append("own")
+
+    @prism.method
     def race(self) -> None:
         fast, slow = (self.at(prism.fork(name)) for name in ("fast", "slow"))
         slow.wait.start()
@@ -106,6 +124,65 @@ class Writer(prism.Actor):
         return [self.drafts, read()]
 
 
+@prism.step
+def append(file: str, text: str) -> list[str]:
+    with (prism.directory() / file).open("a+") as lines:
+        print(text, file=lines)
+        lines.seek(0)
+        return lines.read().split()
+
+
+@prism.step
+def send_with_step(to: str) -> None:
+    prism.current_step().send(to, "stray")
+
+
+class Keyed(prism.Actor):
+    def __init__(self) -> None:
+        effect(prism.info().key)
+
+    @prism.on_message
+    def note(self, text: str) -> list[str]:
+        return append(prism.info().key, text)
+
+    @prism.method
+    def reach(self, how: str, to: str) -> None:
+        ways = {
+            "send": lambda: prism.send(to, "sent"),
+            "call": lambda: self.at(to).note("called"),
+            "join": lambda: prism.join(to),
+            "step": lambda: send_with_step(to),
+            "sub-agent": lambda: Keyed.spawn("helper").reach("send", to),
+        }
+        ways[how]()
+
+
+class Keys(Case):
+    def start(self):
+        agent = self.runner.start(Keyed, type="chat", key="ada")
+        agent.call("note", "one")
+        return agent
+
+    def test_forks_of_forks_replay_the_constructor_and_find_the_file_of_the_key(self):
+        fork = self.start().fork("chat/ada-2")
+        fork.call("note", "two")
+        self.assertEqual(fork.fork("chat/bob").call("note", "three"), ["one", "two", "three"])
+        self.assertEqual(effects, ["ada"])
+
+    def test_a_fork_cannot_reach_the_agent_whose_key_it_has(self):
+        agent = self.start()
+        fork = agent.fork("chat/ada-2")
+        for how in ("send", "call", "join", "step", "sub-agent"):
+            with self.subTest(how), self.assertRaisesRegex(prism.PrismError, "has the key of chat/ada,"):
+                fork.call("reach", {"how": how, "to": "chat/ada"})
+        self.assertEqual(len(agent.turns), 1)
+
+    def test_a_fork_reaches_itself_by_its_name(self):
+        fork = self.start().fork("chat/ada-2")
+        fork.call("reach", {"how": "send", "to": fork.name})
+        self.assertEqual(fork.call("note", "two"), ["one", "sent", "two"])
+
+
 class PastTurns(Case):
     def start(self, *texts, **options):
         agent = self.runner.start(Notes, **options)
@@ -116,7 +193,7 @@ class PastTurns(Case):
     def test_a_fork_has_the_state_and_files_of_its_turn_and_repeats_nothing(self):
         agent = self.start("one", "two", "three", type="chat", key="ada")
         fork = agent.fork("chat/bob", at=2)
-        self.assertEqual(fork.call("describe"), ["chat/bob", "bob", 3, ["one", "two"], "two"])
+        self.assertEqual(fork.call("describe"), ["chat/bob", "ada", 3, ["one", "two"], "two"])
         self.assertEqual(effects, ["start", "one", "two", "three"])
         self.assertEqual([turn.number for turn in fork.turns], [3])
 
@@ -228,15 +305,34 @@ class OwnForks(Case):
 
     def test_a_failed_turn_adopts_nothing(self):
         self.agent.call("attempt", {"text": "first"})
-        for mode, error in [("fail", "Assertion"), ("both", "self.drafts"), ("early", "wait for its reply")]:
+        for mode, error in [("fail", "Assertion"), ("both", "its state"), ("early", "wait for its reply")]:
             with self.assertRaisesRegex(prism.StepFailed, error):
                 self.agent.call("choose", mode)
             self.assertEqual(self.agent.call("describe"), [["first"], "first"])
 
     def test_work_that_needs_the_files_cannot_follow_an_adoption(self):
-        for mode in ("read", "checkpoint", "fork"):
-            with self.assertRaisesRegex(prism.StepFailed, "cannot follow prism.adopt"):
+        for mode in ("read", "fork"):
+            with self.assertRaisesRegex(prism.StepFailed, "AdoptionConflict.*cannot follow `adopt`"):
                 self.agent.call("choose", mode)
+
+    def test_a_change_since_the_fork_is_discarded_only_on_request(self):
+        for overwrite, outcome, note in [(False, "refused", "own"), (True, "adopted", "theirs")]:
+            self.assertEqual(self.agent.call("judge", {"text": "own", "overwrite": overwrite}), outcome)
+            self.assertEqual(self.agent.call("describe")[1], note)
+            self.agent.call("attempt", {"text": "reset"})
+
+    def test_rewriting_a_file_with_its_content_is_no_change(self):
+        self.agent.call("attempt", {"text": "same"})
+        self.assertEqual(self.agent.call("judge", {"text": "same"}), "adopted")
+
+    def test_a_write_outside_steps_after_an_adoption_fails_the_turn_and_stays(self):
+        with self.assertRaisesRegex(prism.StepFailed, "adoption_conflict"):
+            self.agent.call("choose", "scribble")
+        self.assertEqual(self.agent.call("describe"), [[], "own"])
+
+    def test_an_adoption_that_is_not_awaited_loses_no_attribute(self):
+        with self.assertRaisesRegex(prism.StepFailed, "its state"):
+            self.agent.call("hurry")
 
     def test_a_step_without_files_can_follow_an_adoption(self):
         self.agent.call("choose", "announce")

@@ -50,6 +50,5 @@ export async function checkpoint(): Promise<void> {
   const scope = currentScope();
   directory();
   scope.checkCanSave("a checkpoint");
-  scope.checkHasFiles("a checkpoint");
   await barrier(scope, () => scope.session.connection.send("checkpoint", {}));
 }

@@ -70,6 +70,15 @@ export class StepCancelled extends StepFailed {
   }
 }
 
+/** Adopting a fork would lose the actor's own work, or a step needs the files after `adopt`. */
+export class AdoptionConflict extends StepFailed {
+  override name = "AdoptionConflict";
+
+  constructor(step: string, message: string) {
+    super(step, "adoption_conflict", message);
+  }
+}
+
 /** Throw this in a step to fail it without another attempt. The caller gets `StepFailed`. */
 export class PermanentError extends PrismError {
   override name = "PermanentError";

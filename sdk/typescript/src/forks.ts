@@ -2,7 +2,7 @@
 
 import { type ActionOptions, action } from "./action.ts";
 import { type SpawnOptions, budgetFields } from "./agents.ts";
-import { UsageError } from "./errors.ts";
+import { UsageError, ignore } from "./errors.ts";
 import type { Pending } from "./pending.ts";
 import { type Recipient, nameOf } from "./recipient.ts";
 import { currentScope } from "./scope.ts";
@@ -13,6 +13,7 @@ function openTurn(what: string) {
   if (!session.started.features?.includes("forks")) {
     throw new UsageError(`${what} needs a newer Prism; upgrade all servers and this agent's node`);
   }
+  currentScope().checkCanSave(what);
   return turn;
 }
 
@@ -23,20 +24,22 @@ function openTurn(what: string) {
  */
 export function fork(name: string, options: SpawnOptions = {}): Pending<string> {
   openTurn("fork");
-  currentScope().checkHasFiles(`fork ${name}`);
   return action("fork", { name, budget: budgetFields(options.budget) }, options, (result: { name: string }) => result.name);
 }
 
 export interface AdoptOptions extends ActionOptions {
   /** Also take the fork's state, in which case this turn must not change the actor's own. Default: true. */
   state?: boolean;
+  /** Discard the changes that the actor has made to its files since it created the fork. Default: false. */
+  overwriteFiles?: boolean;
 }
 
 /**
  * Continues with a fork's files and state, once this turn has ended without an error.
+ * Rejects with `AdoptionConflict` if the actor has changed its files since it created the fork.
  * The rest of the turn cannot use the files, because they are still the old ones.
  */
-export function adopt(chosen: Recipient, { state = true, ...options }: AdoptOptions = {}): Pending<void> {
-  const turn = openTurn("adopt");
-  return action("adopt", { fork: nameOf(chosen), state }, options, () => void (turn.adoption = { state }));
+export function adopt(chosen: Recipient, { state = true, overwriteFiles = false, ...options }: AdoptOptions = {}): Pending<void> {
+  openTurn("adopt").mayAdopt = true;
+  return action("adopt", { fork: nameOf(chosen), state, overwrite_files: overwriteFiles }, options, ignore);
 }

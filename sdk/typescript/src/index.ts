@@ -14,7 +14,7 @@ export type { ForkOptions, ForkPlan, RemoteFork } from "./client/forks.ts";
 export { checkpoint, db, directory } from "./directory.ts";
 export type { Duration } from "./duration.ts";
 export { ApiError, Cancelled, PermanentError, PrismError, Stopped, UsageError, ValueError } from "./errors.ts";
-export { StepCancelled, StepFailed, StepTimeout } from "./errors.ts";
+export { AdoptionConflict, StepCancelled, StepFailed, StepTimeout } from "./errors.ts";
 export { type Fiber, cleanup, fiber, race, timeout } from "./fibers.ts";
 export { type AdoptOptions, adopt, fork } from "./forks.ts";
 export { type Key, type WriteOptions, deleteKey, getKey, setKey, watchKey } from "./keys.ts";

@@ -36,7 +36,7 @@ export class Scope {
   writer: string | undefined;
   cleanup: boolean;
   /** The actor's turn that this code runs in. */
-  turn: (Turn & { state: ActorState; carried: CarriedCalls; edits: TurnEdits; adoption?: { state: boolean } }) | undefined;
+  turn: (Turn & { state: ActorState; carried: CarriedCalls; edits: TurnEdits; mayAdopt?: true }) | undefined;
   /** The default for steps that do not set this option. */
   onExhausted: "raise" | undefined;
   /** Runs before an enclosing stash waits for a step of this fiber. */
@@ -128,13 +128,6 @@ export class Scope {
   /** Refuses an operation that would wait forever for the step that contains it. */
   checkCanSave(operation: string): void {
     if (this.writer) throw new UsageError(`${operation} cannot save the directory inside step ${this.writer}; move it out`);
-  }
-
-  /** Refuses an operation that would read outdated files, or whose writes an adoption would undo. */
-  checkHasFiles(operation: string): void {
-    if (!this.turn?.adoption || this.cleanup) return;
-    const problem = `${operation} cannot follow adopt, because the fork's files arrive only when the turn ends`;
-    throw new UsageError(`${problem}; do that work in the fork or in a later turn`);
   }
 }
 

@@ -13,6 +13,8 @@ export interface StateUpdate {
   state: Json;
   /** Absent if Prism has no state yet. */
   changes: Change[] | undefined;
+  /** Whether the turn has changed the state. `changes` can also have the properties that `init` has added. */
+  hasChanged: boolean;
   /** Continues from this state, once Prism has stored it. */
   commit(): void;
 }
@@ -47,12 +49,8 @@ export class ActorState {
       this.#stored = state;
       this.#snapshot = snapshot;
     };
-    return { state, changes, commit };
-  }
-
-  /** Whether this turn has changed the state. Throws `ValueError` if the state cannot be saved. */
-  hasChanged(): boolean {
-    return changesBetween(["state"], this.#snapshot.json, update(this.value, this.#snapshot, "state").json).length > 0;
+    const hasChanged = changesBetween(["state"], this.#snapshot.json, snapshot.json).length > 0;
+    return { state, changes, hasChanged, commit };
   }
 
   /** Returns a text that differs once the state does, or nothing while the state cannot be saved. */

@@ -86,7 +86,6 @@ export function recorder(name: string, options: StepOptions, { runsProgram = tru
   return (scope, call, body) => {
     if (writes) scope.checkCanSave(`step ${name}`);
     const identity = scope.identify(name, call.input, fixedName ? name : undefined);
-    if (writes !== false && !scope.session.history.has(identity.name)) scope.checkHasFiles(`step ${name}`);
     const replayed = scope.session.history.sequences.has(identity.name);
     const request = {
       ...identity,

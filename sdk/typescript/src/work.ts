@@ -58,10 +58,7 @@ export interface CommandResult {
 export function command(argv: readonly string[], options: CommandOptions = {}): Pending<CommandResult> {
   if (typeof argv === "string") throw new UsageError('argv must be an array; for a shell command, use ["sh", "-c", TEXT]');
   const [scope, { name, env, cwd, socket, writes = true }] = [currentScope(), options];
-  if (writes) {
-    scope.checkCanSave("a command");
-    scope.checkHasFiles("a command");
-  }
+  if (writes) scope.checkCanSave("a command");
   plain({ maxAttempts: options.maxAttempts }, "command: options");
   const policy = { on_crash: options.onCrash, max_attempts: options.maxAttempts, writes };
   return perform(actionCall(scope, "command", { argv, env, cwd, socket, timeout: span(options.timeout) }, { name }, policy), (result) => {

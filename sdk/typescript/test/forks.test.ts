@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { readFileSync, writeFileSync } from "node:fs";
 import { type TestContext, test } from "node:test";
 
-import { actor, adopt, approval, cleanup, currentTurn, directory, fork, info, sleep, step, subscribe } from "../src/index.ts";
+import { AdoptionConflict, actor, adopt, approval, call, cleanup, currentStep, currentTurn, directory, fork, info, join, send, sleep, step, subscribe } from "../src/index.ts";
 import { Runner, type RunnerOptions } from "../src/testing/index.ts";
 import { start } from "./support.ts";
 
@@ -52,7 +52,7 @@ async function converse(runner: Runner, ...texts: string[]) {
 test("a fork has the state and files of its turn, repeats nothing and leaves the original alone", async (context) => {
   const agent = await converse(newRunner(context), "one", "two", "three");
   const other = await agent.fork("chat/bob", { at: 2 });
-  assert.deepEqual(await other.call("describe"), ["chat/bob", "bob", 3, ["one", "two"], "two"]);
+  assert.deepEqual(await other.call("describe"), ["chat/bob", "ada", 3, ["one", "two"], "two"]);
   assert.deepEqual(effects, ["start", "one", "two", "three"]);
   await other.call("onMessage", "new");
   await agent.replay();
@@ -92,6 +92,42 @@ test("an active sub-agent, a missing turn and a bad name are refused", async (co
   await assert.rejects(agent.fork("chat/ada", { at: 1 }), { reason: "conflict" });
 });
 
+const sendWithStep = step("sendWithStep", (to: string) => currentStep().send(to, "stray"));
+
+const keyed = actor("keyed", {
+  init: async () => (await write(`${info().key}`), {}),
+  onMessage: () => [info().name, info().key ?? null],
+  methods: {
+    async reach(_, how: string): Promise<void> {
+      const to = `${info().type}/${info().key}`;
+      if (how === "send") await send(to, null);
+      if (how === "call") await call(to, "onMessage", null);
+      if (how === "join") await join(to);
+      if (how === "step") await sendWithStep(to);
+      if (how === "sub-agent") await (await keyed.spawn("helper")).reach("send");
+    },
+  },
+});
+
+test("a fork of a fork has the first key, and replays a constructor that uses it", async (context) => {
+  const agent = newRunner(context).start(keyed, undefined, { type: "chat", key: "ada" });
+  await agent.call("onMessage");
+  const second = await agent.fork("chat/ada-2");
+  await second.call("onMessage");
+  const third = await second.fork("chat/bob");
+  assert.deepEqual([await third.call("onMessage"), effects], [["chat/bob", "ada"], ["ada"]]);
+});
+
+test("a fork cannot reach the agent whose key it has", async (context) => {
+  const agent = newRunner(context).start(keyed, undefined, { type: "chat", key: "ada" });
+  await agent.call("reach", "send");
+  const other = await agent.fork("chat/ada-2", { at: 1 });
+  for (const how of ["send", "call", "join", "step", "sub-agent"]) {
+    await assert.rejects(other.call("reach", how), /has the key of chat\/ada,/, how);
+  }
+  assert.equal(agent.turns.length, 2);
+});
+
 const writer = actor("writer", {
   init: () => ({ drafts: [] as string[] }),
   async onMessage({ drafts }, mode: string): Promise<string> {
@@ -100,7 +136,14 @@ const writer = actor("writer", {
     if (mode === "early") await adopt(forks[0] ?? "");
     const scores = await Promise.all(forks.map((other, at) => other.attempt(texts[at] ?? "")));
     const best = forks[scores.indexOf(Math.max(...scores))] ?? { name: "" };
-    await adopt(best, { state: mode !== "files" });
+    if (mode === "judge" || mode === "overwrite") await write("own");
+    try {
+      await adopt(best, { state: mode !== "files", overwriteFiles: mode === "overwrite" });
+    } catch (error) {
+      if (error instanceof AdoptionConflict) return "refused";
+      throw error;
+    }
+    if (mode === "scribble") writeFileSync(`${directory()}/note`, "own");
     if (mode === "files" || mode === "both") drafts.push("own");
     if (mode === "write") await write("summary");
     if (mode === "again") await fork("next");
@@ -145,7 +188,7 @@ test("adopting only the files keeps the actor's own state", async (context) => {
 test("a failed turn adopts nothing", async (context) => {
   const agent = newRunner(context).start(writer);
   await agent.call("attempt", "first");
-  for (const [mode, error] of Object.entries({ fail: /no luck/, both: /would overwrite/, early: /wait for its reply/ })) {
+  for (const [mode, error] of Object.entries({ fail: /no luck/, both: /changed its state/, early: /wait for its reply/ })) {
     await assert.rejects(agent.call("onMessage", mode), error);
     assert.deepEqual(await agent.call("describe"), [["first"], "first"]);
   }
@@ -153,8 +196,23 @@ test("a failed turn adopts nothing", async (context) => {
 
 test("work that needs the files cannot follow an adoption", async (context) => {
   const agent = newRunner(context).start(writer);
-  for (const mode of ["write", "again"]) await assert.rejects(agent.call("onMessage", mode), /cannot follow adopt/);
+  for (const mode of ["write", "again"]) await assert.rejects(agent.call("onMessage", mode), /AdoptionConflict.*cannot follow `adopt`/);
   assert.ok(!effects.includes("summary"));
+});
+
+test("a change since the fork is discarded only on request", async (context) => {
+  const agent = newRunner(context).start(writer);
+  assert.equal(await agent.call("onMessage", "judge"), "refused");
+  assert.deepEqual(await agent.call("describe"), [[], "own"]);
+  await agent.call("attempt", "reset");
+  await agent.call("onMessage", "overwrite");
+  assert.deepEqual(await agent.call("describe"), [["reset", "longest"], "longest"]);
+});
+
+test("a write outside steps after an adoption fails the turn, and stays", async (context) => {
+  const agent = newRunner(context).start(writer);
+  await assert.rejects(agent.call("onMessage", "scribble"), /adoption_conflict/);
+  assert.deepEqual(await agent.call("describe"), [[], "own"]);
 });
 
 test("an agent without turns cannot fork", async (context) => {

@@ -100,7 +100,7 @@ test("a turn sends only its changes", async (context) => {
   await main.replay();
   await main.call("onMessage", "two");
   const changes = [{ path: ["state", "items"], keep: 1, append: ["two"] }];
-  assert.deepEqual(stashes[1], { fiber: "calls", number: 2, changes, turn: { result: 2 } });
+  assert.deepEqual(stashes[1], { fiber: "calls", number: 2, changes, turn: { result: 2, changed_state: true } });
 });
 
 test("an actor continues in mid-turn from a journal without turns", async (context) => {

@@ -99,6 +99,47 @@ impl ReplicatedBlobs {
         Ok(chunks.chain(lists).sum())
     }
 
+    /// Whether two versions differ at most in modification times. The pages that both share are not
+    /// read, and no version stands for an empty directory.
+    pub async fn has_same_files(
+        &self,
+        namespace: &Name,
+        old: Option<BlobRef>,
+        new: BlobRef,
+    ) -> Result<bool, BlobError> {
+        let after = self.read_outline(namespace, new).await?;
+        let Some(old) = old else {
+            let entries = self.untimed_entries(namespace, &after, None).await?;
+            return Ok(entries.is_empty());
+        };
+        let before = self.read_outline(namespace, old).await?;
+        let dropped = self
+            .untimed_entries(namespace, &before, Some(&after))
+            .await?;
+        let added = self
+            .untimed_entries(namespace, &after, Some(&before))
+            .await?;
+        Ok(dropped == added)
+    }
+
+    /// The entries outside the pages that `other` has too, without their modification times.
+    async fn untimed_entries(
+        &self,
+        namespace: &Name,
+        version: &VersionOutline,
+        other: Option<&VersionOutline>,
+    ) -> Result<Vec<PageEntry>, BlobError> {
+        let pages = version.pages_not_in(other);
+        let (mut entries, _) = self.read_pages(namespace, &pages).await?;
+        if let VersionBlob::Whole(manifest) = &version.blob {
+            entries.extend(manifest.page_entries());
+        }
+        for entry in &mut entries {
+            entry.modified = (0, 0);
+        }
+        Ok(entries)
+    }
+
     async fn read_outline(
         &self,
         namespace: &Name,

@@ -92,6 +92,30 @@ async fn a_version_is_charged_only_for_the_chunks_that_the_next_one_lacks() {
 }
 
 #[tokio::test]
+async fn versions_have_the_same_files_if_only_times_or_pages_differ() {
+    let ((cluster, blobs), mut saved) = (TestCluster::start(&[0, 1, 2]), SavedDirectory::new());
+    let team = team();
+    let is_same = async |old, new| blobs.has_same_files(&team, old, new).await.unwrap();
+    let rewrite = |saved: &mut SavedDirectory, text: &str, seconds: u64| {
+        saved.write("note", text);
+        let time = std::time::UNIX_EPOCH + std::time::Duration::from_secs(seconds);
+        let file = std::fs::File::open(saved.path.join("note")).unwrap();
+        file.set_modified(time).unwrap();
+        saved.save()
+    };
+    saved.blobs = cluster.client(0);
+    let first = rewrite(&mut saved, "a", 1);
+    std::fs::remove_file(saved.path.join("note")).unwrap();
+    assert!(is_same(None, saved.save()).await && !is_same(None, first).await);
+    saved.fill(300, 100);
+    let whole = rewrite(&mut saved, "a", 1);
+    saved.directory.allow_pages();
+    let (paged, touched) = (rewrite(&mut saved, "a", 2), rewrite(&mut saved, "a", 3));
+    assert!(is_same(Some(whole), paged).await && is_same(Some(paged), touched).await);
+    assert!(!is_same(Some(touched), rewrite(&mut saved, "b", 3)).await);
+}
+
+#[tokio::test]
 async fn nothing_is_removed_while_the_live_set_is_uncertain() {
     let (cluster, blobs) = TestCluster::start(&[0, 1]);
     cluster.client(0).put(b"a").unwrap();

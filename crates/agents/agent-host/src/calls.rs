@@ -18,7 +18,7 @@ pub(crate) const HELD_SAVE_DELAY: Duration = Duration::from_secs(5);
 /// which steps are open and which directory version is committed.
 pub(crate) fn outlives_client(call: &AgentCall) -> bool {
     match call {
-        AgentCall::Step(step) => matches!(step.action, Some(Action::Fork(_))),
+        AgentCall::Step(step) => matches!(step.action, Some(Action::Fork(_) | Action::Adopt(_))),
         AgentCall::Start(_) | AgentCall::Wait(_) | AgentCall::Stream(_) | AgentCall::Query(_) => {
             false
         }
@@ -64,8 +64,8 @@ impl HostedRun {
                     .await
                     .map(|(step, _)| AgentReply::Step(step)),
                 Some(Action::Command(_)) => self.command_step(step).await.map(AgentReply::Step),
-                Some(Action::Fork(_)) => {
-                    // The fork gets the committed directory, which must have the present files.
+                Some(Action::Fork(_) | Action::Adopt(_)) => {
+                    // The leader copies or compares the committed directory, which must have the present files.
                     self.save_with(AgentCall::Checkpoint).await?;
                     self.long_poll(AgentCall::Step(step), |_| false).await
                 }

@@ -68,6 +68,7 @@ impl AgentService {
             Action::Adopt(adopt) => StepAction::Adopt {
                 fork: adopt.fork.parse()?,
                 state: adopt.state == Some(true),
+                overwrites_files: adopt.overwrite_files == Some(true),
             },
             Action::Join(target) => StepAction::Join(target.agent.parse()?),
             Action::Cancel(target) => StepAction::Cancel(target.agent.parse()?),

@@ -1,6 +1,6 @@
 //! Records the size of agents' directories and their hosts' reports about files.
 
-use prism_agents::{AgentCommand, Caller, FileReport, ProgramCall};
+use prism_agents::{AgentCommand, BlobRef, Caller, FileReport, ProgramCall};
 use prism_protocol::HostReply;
 use prism_state::State;
 use prism_types::{Name, Rejection};
@@ -49,6 +49,34 @@ impl AgentService {
             }
         }
         Ok(reply)
+    }
+
+    /// Precedes the version's commit. Equal files can have another version, as after a replay has
+    /// rewritten them, or after a restart of the node's daemon.
+    pub(crate) async fn report_if_unchanged(
+        &self,
+        caller: Caller,
+        namespace: &Name,
+        version: BlobRef,
+    ) -> Result<()> {
+        let read = |state: &State| {
+            let agent = state.agents().agent(caller.agent)?;
+            (agent.has_turn_forks() && agent.directory != Some(version)).then_some(agent.directory)
+        };
+        let Some(committed) = self.control.read(read).await else {
+            return Ok(());
+        };
+        let blobs = self.control.blobs();
+        let compared = blobs.has_same_files(namespace, committed, version).await;
+        match compared.map_err(Rejection::from) {
+            Ok(true) => {
+                let report = FileReport::Unchanged { committed, version };
+                self.report_files(caller, report).await.map(drop)
+            }
+            Err(error) if error.retryable => Err(error),
+            // A lost version must not prevent the save that replaces it.
+            Ok(false) | Err(_) => Ok(()),
+        }
     }
 
     /// Precedes the version's commit, which may end the run.

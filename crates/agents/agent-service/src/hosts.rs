@@ -72,6 +72,8 @@ impl AgentService {
                 stored.map_err(Rejection::from),
             )?;
             self.charge_directory(caller, &namespace, bytes).await?;
+            self.report_if_unchanged(caller, &namespace, version)
+                .await?;
         }
         // With an older data format, the host has masked the values.
         let can_seal = self.supports_turns().await;

@@ -40,6 +40,7 @@ impl AgentService {
             changes: Vec::new(),
             request: 0,
             keep: texts(body.keep.unwrap_or_default()),
+            changed_state: false,
             turn: None,
             directory,
         };
@@ -64,6 +65,7 @@ impl AgentService {
         }
         self.check_stashes(id, &new).await?;
         if let Some(outcome) = body.turn {
+            new.changed_state = outcome.changed_state == Some(true);
             new.turn = Some(self.turn_outcome(context, outcome).await?);
         }
         Ok(ProgramCall::Stash(Box::new(new)))

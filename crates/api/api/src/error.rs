@@ -86,6 +86,7 @@ pub const fn status_of(reason: Reason) -> u16 {
         | Reason::StepCancelled
         | Reason::InputChanged
         | Reason::CircularCall
+        | Reason::AdoptionConflict
         | Reason::JournalFull
         | Reason::MailboxFull
         | Reason::LimitReached => 409,

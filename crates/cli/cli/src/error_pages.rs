@@ -41,6 +41,7 @@ pages![
     "PRISM-G008",
     "PRISM-G009",
     "PRISM-G010",
+    "PRISM-G011",
     "PRISM-I001",
     "PRISM-N001",
     "PRISM-P001",

@@ -85,6 +85,8 @@ pub enum StepAction {
         fork: AgentName,
         /// Whether the agent also takes the fork's state.
         state: bool,
+        /// Whether the agent's own changes to its files since the fork may be lost.
+        overwrites_files: bool,
     },
     /// Waits for an agent's result.
     Join(AgentName),

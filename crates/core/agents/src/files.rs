@@ -3,7 +3,7 @@
 use prism_types::{Name, is_default};
 use serde::{Deserialize, Serialize};
 
-use crate::{AgentRecord, AgentTable, Text};
+use crate::{AgentRecord, AgentTable, BlobRef, Text};
 
 /// The size of an agent's saved files, and warnings about unsaved files and inserted steps.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,6 +28,13 @@ pub enum FileReport {
         bytes: u64,
         /// Whether the namespace then exceeds its disk quota.
         exceeds_quota: bool,
+    },
+    /// A save changes at most modification times, so it does not prevent adopting a fork.
+    Unchanged {
+        /// The version that the new one was compared with.
+        committed: Option<BlobRef>,
+        /// The version that is about to be committed.
+        version: BlobRef,
     },
     /// Adds warnings.
     Warnings(Vec<Text>),

@@ -84,6 +84,8 @@ pub enum Reason {
     VerificationFailed,
     /// An agent's program cancelled the step.
     StepCancelled,
+    /// Adopting a fork would lose an actor's own work.
+    AdoptionConflict,
 }
 
 impl Reason {
@@ -124,6 +126,7 @@ impl Reason {
         (Self::TooLarge, "PRISM-G008"),
         (Self::StepFailed, "PRISM-G009"),
         (Self::StepCancelled, "PRISM-G010"),
+        (Self::AdoptionConflict, "PRISM-G011"),
         (Self::VerificationFailed, "PRISM-T013"),
         (Self::Internal, "PRISM-I001"),
     ];
@@ -174,6 +177,7 @@ impl Reason {
             Self::TooLarge => "too_large",
             Self::StepFailed => "step_failed",
             Self::StepCancelled => "step_cancelled",
+            Self::AdoptionConflict => "adoption_conflict",
             Self::VerificationFailed => "verification_failed",
             Self::Internal => "internal",
         }

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import sqlite3
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -16,7 +17,7 @@ from ..agents.directory import connect, directory
 from ..agents.scope import Scope, reading_scope
 from ..agents.session import Json, Session
 from ..agents.turns import TURN_FIBER
-from .langgraph_forks import FileOwners
+from .langgraph_forks import FileOwner
 from .langgraph_objects import ObjectStore
 from .langgraph_outcomes import Outcomes
 from .langgraph_tables import TABLES, Tables
@@ -28,6 +29,11 @@ _opening = threading.Lock()
 _AFTER_ALL_TURNS = 1 << 62
 
 
+def _ignore_write_ahead_log(action: int, name: str | None, value: str | None, *_: object) -> int:
+    is_wal = action == sqlite3.SQLITE_PRAGMA and f"{name}={value}".lower() == "journal_mode=wal"
+    return sqlite3.SQLITE_IGNORE if is_wal else sqlite3.SQLITE_OK
+
+
 class Database:
     """The contents of one file, and the state of the graphs that use it."""
 
@@ -35,8 +41,11 @@ class Database:
         self.connection = connection = connect(file)
         # A read-only method may be the first to need the file.
         connection.execute("PRAGMA query_only = OFF")
-        connection.execute("PRAGMA auto_vacuum = FULL")
         connection.execute("PRAGMA secure_delete = ON")
+        # Opening a file must not change it, or an actor that replays its turn could adopt no fork.
+        if not connection.execute("PRAGMA auto_vacuum").fetchone()[0]:
+            connection.execute("PRAGMA auto_vacuum = FULL")
+        connection.set_authorizer(_ignore_write_ahead_log)
         SqliteSaver(connection).setup()
         # A write-ahead log grows to megabytes, which each save would read.
         connection.execute("PRAGMA journal_mode = TRUNCATE")
@@ -49,9 +58,8 @@ class Database:
             self._convert()
         # The tasks of checkpoints up to this one may have recorded steps under an older SDK.
         self.converted_until: str = connection.execute("SELECT * FROM converted").fetchone()[0]
-        self._owners = FileOwners(connection, session, lambda thread: bool(self.tables.latest(thread, "").id))
-        if self._owners.is_new:
-            self._take_over()
+        self._owner = FileOwner(connection, session)
+        self._take_over()
         self._session, self._lock, self._turn = session, threading.RLock(), 0
         self.beginning = threading.Lock()
         # LangGraph saves some writes outside the context of their run.
@@ -73,17 +81,16 @@ class Database:
                 self.connection.commit()
 
     def _take_over(self) -> None:
-        if self._owners.has_changed:
+        if self._owner.has_changed:
             # The other agent's turns can have the same numbers as this one's next turns.
             self.undo.settle(_AFTER_ALL_TURNS)
             self.outcomes.forget(f"{TURN_FIBER}/")
-        self._owners.claim()
+        self._owner.claim(self.tables.threads_with)
         self.connection.commit()
 
-    def stored_thread(self, thread: object) -> str:
-        """Return the thread that has the checkpoints for an ID. In a fork, it can be the original's."""
-        with self.transaction():
-            return self._owners.stored_id(str(thread))
+    def check_thread(self, thread: str) -> None:
+        """Refuse a thread ID that would miss its history, because the agent's name has changed."""
+        self._owner.check("thread ID", thread)
 
     def enter_turn(self, turn: int, scope: Scope) -> None:
         """Note the turn that the calling code runs in."""
@@ -126,6 +133,13 @@ class Database:
         connection.commit()
         if newest:
             connection.execute("VACUUM")
+
+
+def prepare_for_fork(file: str) -> None:
+    """Do the writes that would otherwise follow a fork, although the turn changes no thread."""
+    if (directory() / file).exists():
+        with open_database(file).transaction() as database:
+            database.undo.keep_if_skipped()
 
 
 def open_database(file: str) -> Database:

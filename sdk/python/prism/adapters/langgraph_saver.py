@@ -15,8 +15,9 @@ from langgraph.checkpoint.sqlite import SqliteSaver
 
 from .._json import digest
 from ..agents.directory import checkpoint as save_directory
+from ..agents.forks import BEFORE_FORK
 from ..agents.scope import current
-from .langgraph_database import Database, open_database
+from .langgraph_database import Database, open_database, prepare_for_fork
 from .langgraph_tables import Key
 from .langgraph_tasks import RUN, GraphRun
 from .langgraph_values import SharingSerializer, plain_serializer
@@ -45,17 +46,17 @@ class PrismSaver(BaseCheckpointSaver[str]):
     def __init__(self, file: str = "langgraph.db", *, serde: SerializerProtocol | None = None) -> None:
         super().__init__(serde=serde)
         self._file = file
+        BEFORE_FORK[PrismSaver, file] = lambda: prepare_for_fork(file)
 
     def setup(self) -> None:
         """Create the tables. The first use also does."""
         self._open()
 
     def get_tuple(self, config: RunnableConfig) -> CheckpointTuple | None:
-        config = self._stored(config)
         key = _key(config)
         if run := RUN.get():
             run.namespaces.add(key.namespace)
-        with self._open().transaction() as database:
+        with self._open(key.thread).transaction() as database:
             rows = database.tables.find(key if key.id else database.tables.latest(*key[:2]))
             with database.tables.view([rows]) as view:
                 found = self._sqlite(database, view).get_tuple(config)
@@ -70,11 +71,11 @@ class PrismSaver(BaseCheckpointSaver[str]):
         return found._replace(pending_writes=writes)
 
     def list(self, config: RunnableConfig | None, **options: Any) -> Iterator[CheckpointTuple]:
-        config = self._stored(config) if config else None
+        thread = _key(config).thread if config else None
         if config and (run := RUN.get()):
             run.namespaces.add(_key(config).namespace)
-        with self._open().transaction() as database:
-            checkpoints = database.tables.of_thread(_key(config).thread if config else None)
+        with self._open(thread).transaction() as database:
+            checkpoints = database.tables.of_thread(thread)
             with database.tables.view({**rows, "writes": []} for rows in checkpoints.values()) as view:
                 # Only the selection matters here. Each state is loaded when the caller gets to it.
                 selector = self._sqlite(database, view)
@@ -85,9 +86,8 @@ class PrismSaver(BaseCheckpointSaver[str]):
     def put(
         self, config: RunnableConfig, checkpoint: Any, metadata: Any, new_versions: Any
     ) -> RunnableConfig:
-        config = self._stored(config)
         key = _key(config, checkpoint["id"])
-        with self._open().transaction() as database:
+        with self._open(key.thread).transaction() as database:
             if not _is_undone(database, RUN.get()):
                 database.undo.before_write(key)
                 self._sqlite(database, database.connection).put(config, checkpoint, metadata, new_versions)
@@ -98,10 +98,10 @@ class PrismSaver(BaseCheckpointSaver[str]):
     def put_writes(
         self, config: RunnableConfig, writes: Sequence[tuple[str, Any]], task_id: str, task_path: str = ""
     ) -> None:
-        config, channels = self._stored(config), {channel for channel, _ in writes}
+        channels = {channel for channel, _ in writes}
         if channels - {RESUME} and (edits := current().session.attribute_edits):
             edits.note_node_end()
-        with self._open().transaction() as database:
+        with self._open(_key(config).thread).transaction() as database:
             # A task that runs again, as after an interrupt, must replay its steps from the first.
             run = database.task_runs.pop(task_id, None) if channels - {RESUME} else None
             task = run.tasks.pop(task_id, None) if run else None
@@ -114,8 +114,7 @@ class PrismSaver(BaseCheckpointSaver[str]):
         save()
 
     def delete_thread(self, thread_id: str) -> None:
-        database = self._open()
-        database.delete_thread(database.stored_thread(thread_id))
+        self._open(str(thread_id)).delete_thread(str(thread_id))
         save()
 
     def get_next_version(self, current: str | None, channel: None) -> str:
@@ -139,15 +138,11 @@ class PrismSaver(BaseCheckpointSaver[str]):
     async def adelete_thread(self, thread_id: str) -> None:
         await asyncio.to_thread(self.delete_thread, thread_id)
 
-    def _open(self) -> Database:
-        return open_database(self._file)
-
-    def _stored(self, config: RunnableConfig) -> RunnableConfig:
-        names = config["configurable"]
-        thread = self._open().stored_thread(names["thread_id"])
-        if thread == str(names["thread_id"]):
-            return config
-        return {**config, "configurable": {**names, "thread_id": thread}}
+    def _open(self, thread: str | None = None) -> Database:
+        database = open_database(self._file)
+        if thread is not None:
+            database.check_thread(thread)
+        return database
 
     def _values(self, database: Database) -> SharingSerializer:
         return SharingSerializer(database.objects, self.serde)

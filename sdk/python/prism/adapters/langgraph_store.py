@@ -12,6 +12,7 @@ from langgraph.store.base import BaseStore, Op, PutOp, Result
 from langgraph.store.memory import InMemoryStore
 
 from ..agents.directory import directory
+from ..agents.forks import BEFORE_FORK
 from ..agents.scope import current, in_agent, reading_scope
 from ..errors import UsageError
 from .langgraph_saver import save
@@ -29,6 +30,7 @@ class PrismStore(BaseStore):
 
     def __init__(self, file: str = "langgraph-store.db", *, index: Any = None) -> None:
         self._file, self._index = file, index
+        BEFORE_FORK[PrismStore, file] = functools.partial(_prepare_for_fork, file)
 
     def batch(self, ops: Iterable[Op]) -> list[Result]:
         ops = list(ops)
@@ -51,6 +53,14 @@ class PrismStore(BaseStore):
                 session.adapter_state[key] = StoreFile(session, self._file, self._index)
         store: StoreFile = session.adapter_state[key]
         return store
+
+
+def _prepare_for_fork(file: str) -> None:
+    """The first use after an adoption records the file's new owner, which must not follow a fork."""
+    session, path = reading_scope().session, directory() / file
+    with _opening:
+        if path.exists() and (PrismStore, path) not in session.adapter_state:
+            StoreFile(session, file, None).close()
 
 
 @functools.cache

@@ -38,11 +38,15 @@ class UndoLog:
         """Keep or undo a turn's writes. A turn that was kept can still fail to save its state."""
         self.turn = None
         if kept:
-            self._connection.execute("UPDATE undo SET pending = 0")
+            self._connection.execute("UPDATE undo SET pending = 0 WHERE pending")
         else:
             self.failed_turns.add(turn)
             self.calls.undo("turn = ?", turn)
             self._undo("turn = ?", turn)
+
+    def keep_if_skipped(self) -> None:
+        """Stop waiting for the open turn's end, which a fork's copy of the file would never see."""
+        self._connection.execute("UPDATE undo SET pending = 0 WHERE pending AND turn = ?", (self.turn,))
 
     def before_write(self, key: Key) -> None:
         """Prepare a checkpoint for a write."""

@@ -218,7 +218,6 @@ class Action(Generic[P, T]):
         scope = current()
         if plan.options.get("writes"):
             scope.check_can_save(f"a {plan.kind}")
-            scope.check_has_files(f"a {plan.kind}")
         name = plan.add_tags(scope, self._name)
         request = scope.request(plan.kind, plan.fields, name)
         request.update(plan.options, wait=wait, suspend=self._suspend, token=os.urandom(8).hex())

@@ -56,11 +56,11 @@ class Attributes:
                 update.rebuilt[name] = edit.kept
         return update
 
-    def changed(self) -> list[str]:
-        """Return the attributes that this turn has changed. The first update also has unchanged ones."""
-        names = {change["path"][0] for change in self.update().changes}
+    def has_changed(self, update: StateUpdate) -> bool:
+        """Return whether this turn has changed an attribute. The first update also has unchanged ones."""
+        names = {change["path"][0] for change in update.changes}
         initial = {name: value for name, value in self._initial.items() if name not in self.saved}
-        return sorted(name for name in names if name not in initial or self.stored(name) != initial[name])
+        return any(name not in initial or self.stored(name) != initial[name] for name in names)
 
     def commit(self, update: StateUpdate) -> None:
         """Continue from an update that Prism has stored."""

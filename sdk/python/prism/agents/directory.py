@@ -52,5 +52,4 @@ async def checkpoint() -> None:
     directory()
     scope = current()
     scope.check_can_save("a checkpoint")
-    scope.check_has_files("a checkpoint")
     await perform(scope, Call("other", (), lambda: scope.session.call("checkpoint", {})))

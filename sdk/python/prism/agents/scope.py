@@ -191,14 +191,6 @@ class Scope:
         if self.writer:
             raise UsageError(f"{operation} cannot save the directory inside step {self.writer}; move it out")
 
-    def check_has_files(self, operation: str) -> None:
-        """Refuse an operation that would read outdated files, or whose writes an adoption would undo."""
-        if self.session.adopts_files and not self.cleanup:
-            raise UsageError(
-                f"{operation} cannot follow prism.adopt, because the fork's files arrive only when the "
-                "turn ends; do that work in the fork or in a later turn"
-            )
-
 
 @lru_cache(maxsize=256)
 def segment(label: str) -> str:

@@ -15,7 +15,8 @@ KINDS = (
     *("reply", "approval", "spawn", "join", "cancel", "timer", "get", "set", "watch", "fork", "adopt"),
 )
 # These errors depend on other agents, so the journal records them.
-_RECORDED = ("not_found", "wrong_state", "conflict", "circular_call")
+_RECORDED = ("not_found", "wrong_state", "conflict", "circular_call", "adoption_conflict")
+_RECORDED_BY_KIND = (("call", "invalid"), ("call", "forbidden"), ("send", "forbidden"), ("join", "forbidden"))
 
 
 def perform(agent: AgentRecord, step: Step) -> None:
@@ -33,7 +34,7 @@ def perform(agent: AgentRecord, step: Step) -> None:
         else:
             agent.conclude(step, {"result": _immediate(agent, step)})
     except ApiError as error:
-        if error.reason not in _RECORDED and (step.kind, error.reason) != ("call", "invalid"):
+        if error.reason not in _RECORDED and (step.kind, error.reason) not in _RECORDED_BY_KIND:
             raise
         agent.conclude(step, failure(error.reason, error.message))
     if step.due is not None and step.due <= now:
@@ -49,12 +50,12 @@ def _start_wait(agent: AgentRecord, step: Step) -> None:
             mailbox.take(agent, step, message)
         step.order = step.sequence or agent.next_sequence()
     elif step.kind == "call":
-        callee = cluster.find(action["to"])
+        callee = cluster.find_recipient(agent, action["to"])
         if action["method"] not in callee.queries:
             _check_cycle(agent, callee, "call")
         mailbox.start_call(callee, step.effect_key, action, (agent, step))
     elif step.kind == "join":
-        if (other := cluster.find(action["agent"])).is_finished:
+        if (other := cluster.find_recipient(agent, action["agent"])).is_finished:
             agent.conclude(step, join_outcome(other))
         else:
             _check_cycle(agent, other, "join")
@@ -79,7 +80,7 @@ def _immediate(agent: AgentRecord, step: Step) -> Any:
     if kind == "fork":
         return {"name": cluster.forks.fork_self(agent, action)}
     if kind == "adopt":
-        cluster.forks.adopt(agent, action)
+        cluster.forks.adopt(agent, step)
     elif kind == "subscribe":
         agent.topics.add(action["topic"])
     elif kind == "unsubscribe":
@@ -97,9 +98,8 @@ def _immediate(agent: AgentRecord, step: Step) -> Any:
 
 def send(agent: AgentRecord, action: Json) -> str:
     """Send a message and return its ID."""
-    return str(
-        mailbox.post(agent.cluster.find(action["to"]), agent.name, action.get("subject"), action["body"]).id
-    )
+    to = agent.cluster.find_recipient(agent, action["to"])
+    return str(mailbox.post(to, agent.name, action.get("subject"), action["body"]).id)
 
 
 def _spawn(parent: AgentRecord, action: Json) -> str:

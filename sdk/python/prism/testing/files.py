@@ -38,6 +38,7 @@ class Directory:
             path = self.path / name
             if content is None:
                 path.mkdir()
+                path.chmod(mode | 0o700)
             elif isinstance(content, str):
                 path.symlink_to(content)
             else:

@@ -117,7 +117,7 @@ class Simulation:
         moment = "during" if call == "finish" else "before" if call == "step" and not known else ""
         if self._crash(process, name, moment):
             return None
-        is_copied = "turn" in body if call == "stash" else "fork" in body and not known
+        is_copied = "turn" in body if call == "stash" else ("fork" in body or "adopt" in body) and not known
         if is_copied and not agent.writer():
             program.directory.save()
         try:
@@ -217,7 +217,9 @@ class Simulation:
         if parent.entry.module not in known and len(known) > 1:
             raise UsageError(f"{' and '.join(known)} both define an agent {name}; rename one")
         entry = known.get(parent.entry.module) or next(iter(known.values()))
-        self.add_program(agent, entry, {**parent.environ, "PRISM_AGENT_ENTRY": name})
+        environ = {**parent.environ, "PRISM_AGENT_ENTRY": name}
+        environ.pop("PRISM_AGENT_ORIGINAL", None)
+        self.add_program(agent, entry, environ)
 
     def _run_stub(self) -> bool:
         for agent, process in self.processes.items():

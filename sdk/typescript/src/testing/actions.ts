@@ -3,12 +3,15 @@
 import { describe } from "../errors.ts";
 import type { Json } from "../values.ts";
 import { Unsupported } from "./errors.ts";
-import { adoptFork, forkSelf } from "./forks.ts";
+import { adoptFork } from "./adoption.ts";
+import { findRecipient, forkSelf } from "./forks.ts";
 import { type ActionFields, type AgentRecord, type Outcome, Refusal, type StepRecord } from "./records.ts";
 import { type World, failure, length } from "./world.ts";
 
 // Other refusals record nothing.
-const RECORDED_REASONS = ["not_found", "wrong_state", "conflict"];
+const RECORDED_REASONS = ["not_found", "wrong_state", "conflict", "adoption_conflict"];
+// These actions also record that they were forbidden.
+const ADDRESSED_KINDS = ["send", "call", "join"];
 
 /** Returns the action's result, or `undefined` if it waits or has concluded its step. */
 type Performer = (world: World, agent: AgentRecord, action: ActionFields, step: StepRecord) => Json | undefined;
@@ -30,13 +33,15 @@ export const ACTIONS: Record<string, Performer> = {
   sweep: stubbed,
   approval: () => undefined,
   receive: (world, agent) => void world.deliver(agent),
-  send: (world, agent, { to, subject = null, body }) => ({ id: world.post(world.find(to), { from: agent.name, subject, body }) }),
+  send(world, agent, { to, subject = null, body }) {
+    return { id: world.post(findRecipient(world, agent, to), { from: agent.name, subject, body }) };
+  },
   publish: (world, agent, { topic, body }) => ({ delivered: world.publish(agent.name, topic, body) }),
   subscribe: (_, agent, { topic }) => (agent.topics.add(topic), null),
   unsubscribe: (_, agent, { topic }) => (agent.topics.delete(topic), null),
   call(world, agent, { to, method, body, timeout = "1h" }, step) {
     const mail = { from: agent.name, subject: method, body, call: step.effect_key };
-    world.call(world.find(to), mail, (outcome) => world.conclude(agent, step, outcome));
+    world.call(findRecipient(world, agent, to), mail, (outcome) => world.conclude(agent, step, outcome));
     step.due = world.now + length(timeout);
     return undefined;
   },
@@ -50,7 +55,7 @@ export const ACTIONS: Record<string, Performer> = {
   fork: forkSelf,
   adopt: adoptFork,
   join(world, agent, action, step) {
-    const other = world.find(action.agent);
+    const other = findRecipient(world, agent, action.agent);
     return other.finished ? void world.conclude(agent, step, world.joinOutcome(other)) : undefined;
   },
   cancel(world, agent, action) {
@@ -78,7 +83,8 @@ export function performAction(world: World, agent: AgentRecord, step: StepRecord
     const result = ACTIONS[step.kind]?.(world, agent, step.action, step);
     if (result !== undefined) world.conclude(agent, step, { result });
   } catch (error) {
-    if (!(error instanceof Refusal && RECORDED_REASONS.includes(error.reason))) {
+    const recorded = ADDRESSED_KINDS.includes(step.kind) ? [...RECORDED_REASONS, "forbidden"] : RECORDED_REASONS;
+    if (!(error instanceof Refusal && recorded.includes(error.reason))) {
       agent.steps.delete(step.name);
       throw error;
     }

@@ -4,6 +4,7 @@ import { cpSync, rmSync } from "node:fs";
 
 import type { Entry } from "../program.ts";
 import type { Stash } from "../wire.ts";
+import { filesDigest } from "./adoption.ts";
 import { Unsupported } from "./errors.ts";
 import { type ActionFields, type AgentRecord, Refusal, type StepRecord, hasOutcome } from "./records.ts";
 import type { World } from "./world.ts";
@@ -68,19 +69,31 @@ export function forkAgent(world: World, original: AgentRecord, name: string, req
   const { at = original.lastTurn, entry, keepTriggers } = request;
   const point = original.points.get(at);
   if (!point) throw new Refusal("not_found", `agent ${original.name} has no fork point after turn ${at}`);
-  const { type } = original;
-  const key = name.slice(name.lastIndexOf("/") + 1);
-  if (name !== (type ? `${type}/${key}` : key)) {
+  const { type, key } = original;
+  const segment = name.slice(name.lastIndexOf("/") + 1);
+  if (name !== (type ? `${type}/${segment}` : segment)) {
     const rule = type ? `name it ${type}/KEY` : "use a name without /";
     throw new Refusal("invalid", `a fork of ${original.name} cannot be called ${name}; ${rule}`);
   }
-  const fork = Object.assign(copy(world, original, name, point), { type, key: type && key });
+  const fork = Object.assign(copy(world, original, name, point), { type, key });
   if (entry) Object.assign(fork, { entry, epoch: fork.epoch + 1 });
   if (keepTriggers) {
     for (const topic of point.topics) fork.topics.add(topic);
     for (const [timer, every] of point.timers) fork.timers.set(timer, { every, due: world.now + every });
   }
   return fork;
+}
+
+/** Finds an agent to message, call or join. A fork cannot reach the one whose key it has. */
+export function findRecipient(world: World, sender: AgentRecord, name: string): AgentRecord {
+  const keyed = sender.type && `${sender.type}/${sender.key}`;
+  let root = sender;
+  while (root.parent) root = root.parent;
+  if (root.isFork && name.split("/", 2).join("/") === keyed && root.name !== keyed) {
+    const fix = "build the program's own address from its name, not from its key";
+    throw new Refusal("forbidden", `fork ${root.name} has the key of ${keyed}, and cannot reach that agent or its sub-agents; ${fix}`);
+  }
+  return world.find(name);
 }
 
 /** Performs a `fork` action. */
@@ -92,24 +105,9 @@ export function forkSelf(world: World, agent: AgentRecord, { name, budget }: Act
   if (agent.turnForks.length >= TURN_FORKS_MAX) throw new Refusal("limit_reached", `a turn can have at most ${TURN_FORKS_MAX} forks`);
   const point = capture(world, agent, agent.saved, turnStep.name.slice(0, turnStep.name.lastIndexOf("/") + 1));
   const fork = copy(world, agent, `${agent.name}/${segment}`, point, agent);
+  fork.baseFiles = filesDigest(agent.saved);
   agent.turnForks.push(fork);
   return { name: fork.name };
-}
-
-/** Performs an `adopt` action. */
-export function adoptFork(world: World, agent: AgentRecord, action: ActionFields): null {
-  const fork = world.find(action.fork);
-  if (!agent.turnForks.includes(fork)) throw new Refusal("wrong_state", `${fork.name} is no fork of the open turn of ${agent.name}`);
-  checkSettled(fork);
-  agent.adoption = { fork, state: action.state ?? false };
-  return null;
-}
-
-export function checkSettled({ name, state, finished, turnStep, turns }: AgentRecord): void {
-  if (finished || state === "CANCELLING") throw new Refusal("wrong_state", `fork ${name} is ${state} and cannot be adopted`);
-  if (turnStep?.message || turns.length === 0) {
-    throw new Refusal("wrong_state", `fork ${name} cannot be adopted before it has finished its turn; wait for its reply`);
-  }
 }
 
 /** Applies the adoption of the turn that has just stashed, cancels its forks and keeps a point. */

@@ -4,7 +4,8 @@ import type { Change } from "../changes.ts";
 import type { StashFields } from "../stashes.ts";
 import { type Json, VALUE_BYTES_MAX, jsonBytes } from "../values.ts";
 import type { TurnOutcome } from "../wire.ts";
-import { checkSettled, closeTurn } from "./forks.ts";
+import { checkAdoption } from "./adoption.ts";
+import { closeTurn } from "./forks.ts";
 import { withdraw } from "./journal.ts";
 import { type AgentRecord, Refusal, hasOutcome, lastLabel } from "./records.ts";
 import type { World } from "./world.ts";
@@ -18,7 +19,7 @@ export function stash(world: World, agent: AgentRecord, { fiber, number, state =
   const [prefix, kept] = [fiber && `${fiber}/`, new Set(keep)];
   const next = changes?.reduce(changed, agent.stashes.get(fiber)?.state ?? {}) ?? state;
   if (jsonBytes(next) > VALUE_BYTES_MAX) throw new Refusal("too_large", "a state can have at most 16 MiB");
-  if (turn && !("error" in turn) && agent.adoption) checkSettled(agent.adoption.fork);
+  if (turn && !("error" in turn)) checkAdoption(agent, turn.changed_state ?? false);
   if (turn) endTurn(world, agent, prefix, number, turn);
   for (const step of agent.steps.values()) {
     if (!step.name.startsWith(prefix) || step.name === prefix) continue;

@@ -10,6 +10,7 @@ wire! {
     #[derive(Default)]
     pub struct ForkBody {
         /// Name of the new agent. For an agent of a type, it is `TYPE/KEY` with the same type.
+        /// That key only addresses the fork, whose program still sees the original's key.
         pub name: String,
         /// The fork starts after this turn. Default: the last finished turn.
         #[serde(skip_serializing_if = "Option::is_none")]
@@ -62,9 +63,13 @@ wire! {
     pub struct AdoptAction {
         /// The full name that the `fork` step returned.
         pub fork: String,
-        /// Also replace the agent's state with the fork's. Default: `false`.
+        /// Take the fork's state instead of the state with which the turn ends. Default: `false`.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub state: Option<bool>,
+        /// Discard the changes that the agent makes to its files after it created the fork. By
+        /// default, such a change fails the step or the turn with `adoption_conflict`.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub overwrite_files: Option<bool>,
     }
 
     /// The origin of a fork.

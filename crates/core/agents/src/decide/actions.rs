@@ -14,12 +14,12 @@ impl Draft<'_> {
     /// Errors that depend on other agents are recorded, so that a replay takes the same path. An
     /// action must return these errors before it writes anything. Other errors reject the command.
     pub fn perform(&mut self, step: &mut StepRecord, begin: &BeginStep) -> Result<()> {
-        use Reason::{CircularCall, Conflict, NotFound, WrongState};
+        use Reason::{AdoptionConflict, CircularCall, Conflict, NotFound, WrongState};
         match self.start_action(step, begin) {
             Err(error)
                 if matches!(
                     error.reason,
-                    NotFound | WrongState | Conflict | CircularCall
+                    NotFound | WrongState | Conflict | CircularCall | AdoptionConflict
                 ) =>
             {
                 self.conclude(step, Err(error.into()))
@@ -106,7 +106,11 @@ impl Draft<'_> {
             A::Fork { name, budget } => {
                 value = json!({"name": self.fork_self(step, name, *budget, begin.input)?})
             }
-            A::Adopt { fork, state } => self.adopt(step, fork, *state)?,
+            A::Adopt {
+                fork,
+                state,
+                overwrites_files,
+            } => self.adopt(step, fork, *state, *overwrites_files)?,
             A::Subscribe(topic) => self.subscribe(id, topic)?,
             A::Unsubscribe(topic) => self.remove(RecordKey::Subscription(id, topic.clone())),
             A::Cancel(name) => self.cancel_descendant(id, name)?,

@@ -20,6 +20,9 @@ impl Draft<'_> {
                     *exceeds_quota && (files.outgrew_quota || *bytes > files.bytes);
                 files.bytes = *bytes;
             }),
+            FileReport::Unchanged { committed, version } => {
+                self.expect_unchanged(id, *committed, *version)
+            }
             FileReport::Warnings(warnings) => self.update_files(id, |files| {
                 for warning in warnings
                     .iter()

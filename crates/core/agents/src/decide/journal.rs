@@ -90,7 +90,7 @@ impl Draft<'_> {
         self.commit_directory(id, new.directory);
         self.mark_progress(id);
         if new.turn.is_some() {
-            self.close_turn(id, fiber, hides_steps)?;
+            self.close_turn(id, new, hides_steps)?;
         }
         Ok(CommandReply::Stashed(number))
     }

@@ -3,7 +3,7 @@
 use prism_types::{AgentId, is_default};
 use serde::{Deserialize, Serialize};
 
-use crate::{AgentRecord, Digest, PendingUpgrade};
+use crate::{AgentRecord, BlobRef, Digest, PendingUpgrade};
 
 /// The bookkeeping for forks. Most agents have none.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,6 +26,13 @@ pub struct ForkLedger {
     /// The fork to continue from when the open turn succeeds.
     #[serde(rename = "a", default, skip_serializing_if = "is_default")]
     pub adoption: Option<ForkAdoption>,
+    /// In a program's fork, the parent's directory version that has the files which the fork started
+    /// with. It is only compared, so its blobs may be gone.
+    #[serde(rename = "b", default, skip_serializing_if = "is_default")]
+    pub base_directory: Option<BlobRef>,
+    /// A version that is about to be committed, and has the same files as the current one.
+    #[serde(rename = "d", default, skip_serializing_if = "is_default")]
+    pub unchanged_directory: Option<BlobRef>,
 }
 
 /// A program that an upgrade has replaced.
@@ -48,11 +55,29 @@ pub struct ForkAdoption {
     /// Whether the agent also takes the fork's state.
     #[serde(rename = "s", default, skip_serializing_if = "is_default")]
     pub state: bool,
+    /// Whether the agent's own changes to its files since the fork may be lost.
+    #[serde(rename = "o", default, skip_serializing_if = "is_default")]
+    pub overwrites_files: bool,
 }
 
 impl AgentRecord {
     pub(crate) fn fork_ledger(&self) -> Option<&ForkLedger> {
         self.turns.as_ref()?.forks.as_deref()
+    }
+
+    /// Whether the program has forked itself in the open turn.
+    pub fn has_turn_forks(&self) -> bool {
+        self.fork_ledger().is_some_and(|it| it.fork_count > 0)
+    }
+
+    /// See [`ForkLedger::adoption`].
+    pub(crate) fn adoption(&self) -> Option<ForkAdoption> {
+        self.fork_ledger()?.adoption
+    }
+
+    /// See [`ForkLedger::base_directory`].
+    pub(crate) fn base_directory(&self) -> Option<BlobRef> {
+        self.fork_ledger()?.base_directory
     }
 
     pub(crate) fn past_programs(&self) -> impl Iterator<Item = &PendingUpgrade> {

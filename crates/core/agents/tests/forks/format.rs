@@ -25,6 +25,7 @@ fn a_stored_fork_keeps_its_origin_and_ledger() {
         name: name("a"),
         turn: 3,
         family: id(1),
+        first_name: None,
         last_message: 9,
         keeps_triggers: true,
     };
@@ -46,7 +47,9 @@ fn a_stored_fork_keeps_its_origin_and_ledger() {
         adoption: Some(ForkAdoption {
             fork: id(4),
             state: true,
+            overwrites_files: false,
         }),
+        ..ForkLedger::default()
     };
     assert_eq!(fork.turns.as_ref().unwrap().forks.as_deref(), Some(&ledger));
     assert!(fork.run.as_ref().unwrap().outdated);

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
+mod adoption_conflicts;
 mod budgets;
 mod cleanup;
 mod copies;

@@ -2,26 +2,37 @@
 
 use super::*;
 
-fn fork_action(text: &str) -> A {
+pub fn fork_action(text: &str) -> A {
     A::Fork {
         name: text.parse().unwrap(),
         budget: Budget::default(),
     }
 }
 
-fn adoption(fork: &str, state: bool) -> A {
+pub fn adoption(fork: &str, state: bool) -> A {
     let fork = name(fork);
-    A::Adopt { fork, state }
+    A::Adopt {
+        fork,
+        state,
+        overwrites_files: false,
+    }
 }
 
-fn fork_self(w: &mut World, id: AgentId, text: &str) -> AgentId {
+pub fn fork_self(w: &mut World, id: AgentId, text: &str) -> AgentId {
     let step = w.act(id, &format!("calls/fork-{text}"), fork_action(text));
     let full = name(json(&step)["name"].as_str().unwrap());
     w.table.named(&namespace(), &full).unwrap().id
 }
 
+/// The stash that ends the turn of `a` with the state 3, and saves no files.
+pub fn ending(w: &World, a: AgentId) -> P {
+    let mut stash = w.saving(a, "3");
+    stash.directory = None;
+    P::Stash(stash)
+}
+
 /// `a` is in turn 3, and its fork `a/t3-x` has saved the state 8.
-fn with_candidate() -> (World, AgentId, AgentId) {
+pub fn with_candidate() -> (World, AgentId, AgentId) {
     let (mut w, a) = after_two_turns();
     w.open_turn(a);
     let x = fork_self(&mut w, a, "x");
@@ -89,7 +100,7 @@ fn the_end_of_the_turn_takes_the_files_and_on_request_the_state() {
         let (mut w, a, _) = with_candidate();
         w.act(a, "calls/adopt", adoption("a/t3-x", state));
         assert_eq!(w.saved(a), ("2", version("2")));
-        w.save_turn(a, "3");
+        w.call(a, ending(&w, a));
         assert_eq!(w.saved(a), (expected, version("8")));
         assert_eq!(w.point(a, 3).directory, version("8"));
         assert!(w.must_stop(a));
@@ -100,7 +111,7 @@ fn the_end_of_the_turn_takes_the_files_and_on_request_the_state() {
 fn a_late_save_of_the_old_process_does_not_replace_adopted_files() {
     let (mut w, a, _) = with_candidate();
     w.act(a, "calls/adopt", adoption("a/t3-x", false));
-    w.save_turn(a, "3");
+    w.call(a, ending(&w, a));
     w.call(a, finish_with("setup", |it| it.directory = version("late")));
     assert_eq!(w.agent(a).directory, version("8"));
 }

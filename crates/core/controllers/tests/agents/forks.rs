@@ -48,6 +48,7 @@ fn end_turn(c: &mut TestCluster, number: u64) {
         changes: Vec::new(),
         request: 0,
         keep: Vec::new(),
+        changed_state: false,
         turn: Some(Ok(Payload::null())),
         directory: Some(BlobRef::of(b"files")),
     }))));

@@ -57,13 +57,7 @@ cold_type() {
     crash s1; serve s1; healthy s1 s1
     has chat/ada forks 1; says chat/eve api 'agents?forked_from=chat%2Fada'
     edits chat/eve three 'one three'; has chat/eve agent_type chat
-}
-
-keyed_file() {
-    start_server; write_python chat editor.py; agent deploy chat.yaml
-    edits chat/notes one one; edits chat/note one one
-    agent fork chat/notes --as chat/eve 2> warned; says '"notes" is still named after the key' cat warned
-    agent fork chat/note --as chat/bob 2> warned; lacks 'named after' cat warned
+    same "$(agent call chat/eve identify)" '"chat/eve ada forbidden"'; has chat/ada '[turns, mailbox]' '[2,0]'
 }
 
 # Collection takes several passes, 30 seconds apart.
@@ -97,6 +91,8 @@ has_adopted_the_best() {
 best_of_three() {
     start_solver; same "$(agent call solver solve)" 9; has_adopted_the_best
     soon has solver/t1-try-3 '[state, forked_from.agent]' '["CANCELLED","solver"]'
+    fails 'changed its files since it created solver/t3-later' agent call solver meddle
+    same "$(agent call solver report)" '"9 late"'
 }
 
 killed_parent() {

@@ -54,8 +54,24 @@ class Solver(prism.Actor):
         if os.environ.get("CRASHES") and not (OUTSIDE / "crashed").exists():
             (OUTSIDE / "crashed").touch()
             os._exit(1)
+        NOTES.touch()  # A new modification time is no change.
         prism.adopt(forks[scores.index(max(scores))])
         return max(scores)
+
+    @prism.method
+    def meddle(self) -> str:
+        """Write outside a step, before and after `adopt`."""
+        fork = self.at(prism.fork("idle"))
+        fork.report()
+        NOTES.write_text("early")
+        try:
+            prism.adopt(fork)
+        except prism.AdoptionConflict:
+            fork = self.at(prism.fork("later"))
+            fork.report()
+            prism.adopt(fork)
+            NOTES.write_text("late")
+        return "adopted"
 
     @prism.method
     def report(self) -> str:

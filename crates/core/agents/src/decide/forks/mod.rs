@@ -1,5 +1,6 @@
 //! Leaves fork points, and creates forks for operators and for programs.
 
+mod adoption;
 mod budget;
 mod cleanup;
 mod copy;

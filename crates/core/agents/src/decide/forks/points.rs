@@ -10,7 +10,7 @@ use crate::decide::{Draft, Result};
 use crate::limits::FORK_JOURNAL_BYTES_MAX;
 use crate::query::of_agent;
 use crate::{
-    ForkObstacle, ForkPoint, Record, RecordKey, StepRecord, Text, TurnArchive, TurnRecord,
+    ForkObstacle, ForkPoint, NewStash, Record, RecordKey, StepRecord, Text, TurnArchive, TurnRecord,
 };
 
 /// Whether a copy of the step would continue the original's work, or deliver its mail again.
@@ -31,20 +31,20 @@ impl Draft<'_> {
             || self.open_steps(id).iter().any(is_unfinished)
     }
 
-    /// Completes the record of the turn that this fiber's stash has just ended.
-    pub fn close_turn(&mut self, id: AgentId, fiber: &Text, hides_steps: bool) -> Result<()> {
+    /// Completes the record of the turn that this stash has just ended.
+    pub fn close_turn(&mut self, id: AgentId, stash: &NewStash, hides_steps: bool) -> Result<()> {
         let number = self.agent(id).turns.as_ref().map_or(0, |turns| turns.last);
         let Some(Record::Turn(turn)) = self.get(&RecordKey::Turn(id, number)) else {
             return Ok(());
         };
-        self.end_turn_forks(id, fiber, &turn)?;
+        self.end_turn_forks(id, stash, &turn)?;
         // An operator cannot fork a sub-agent, so its points would only keep old files.
         if self.agent(id).parent.is_some() {
             return Ok(());
         }
         let point = ForkPoint {
             hides_steps,
-            ..self.capture_point(id, fiber, None)
+            ..self.capture_point(id, &stash.fiber, None)
         };
         self.note_unmeasured(id, &point);
         self.put(Record::Turn(Arc::new(TurnRecord {

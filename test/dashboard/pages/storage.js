@@ -1,0 +1,110 @@
+// Secrets, images, backup schedules and deploys that fail.
+
+import assert from "node:assert/strict";
+
+import { browserTest, server } from "../support/fixture.js";
+import { commit } from "../support/git.js";
+import { loadBusybox } from "../support/image.js";
+
+/** Succeeds if a job receives this text, in printf's notation, from the secret `pem`. */
+async function assertSecret(text) {
+  const job = await server.finished(await server.submit("reader", `test "$PEM" = "$(printf '${text}')"`, { secrets: ["pem"] }));
+  assert.equal((await server.api(job)).status, "COMPLETED");
+}
+
+async function createSecret(tab, value) {
+  await tab.open("/ui/secrets/new");
+  await tab.fill("Name", "pem");
+  await tab.fill("Value", value);
+}
+
+browserTest("a secret keeps its line breaks, is replaced only on request, and never returns to a page", async (tab) => {
+  await createSecret(tab, "hunter\nkey");
+  await tab.press("Create secret");
+  await tab.inspect("secrets");
+  await createSecret(tab, "hunter2");
+  tab.expectError(/status of (412|401)/);
+  await tab.press("Create secret");
+  await tab.see("[role=alert]", "already exists");
+  await tab.inspect("secret-new");
+  assert.doesNotMatch(await tab.page.content(), /hunter/);
+  await assertSecret("hunter\\nkey");
+
+  await tab.follow("Cancel");
+  await tab.follow("Replace", tab.row("pem"));
+  await tab.main.getByLabel("Or a file").setInputFiles({ name: "key", mimeType: "text/plain", buffer: Buffer.from("hunter\r\n3") });
+  await tab.press("Replace value");
+  await assertSecret("hunter\\r\\n3");
+  await tab.confirm("Delete", tab.row("pem"));
+  assert.equal(await tab.row("pem").count(), 0);
+
+  await createSecret(tab, "hunter4");
+  await tab.page.context().clearCookies();
+  await tab.press("Create secret");
+  await tab.see("[role=alert]", "nothing was changed");
+  assert.equal(await tab.page.locator("input[name=form]").count(), 0);
+});
+
+browserTest("a refused pull returns to its form, and an image is removed", async (tab) => {
+  await loadBusybox(server, "spare");
+  await tab.open("/ui/images");
+  await tab.inspect("images");
+  await tab.follow("Pull an image");
+  await tab.fill("Image", "Not An Image");
+  tab.expectError(/status of 4\d\d/);
+  await tab.press("Pull");
+  await tab.see("[role=alert]");
+  await tab.inspect("image-pull");
+  await tab.follow("Images");
+  await tab.navigate(tab.row("spare").getByRole("link"));
+  await tab.inspect("image");
+  await tab.confirm("Remove");
+  assert.equal(await tab.row("spare").count(), 0);
+});
+
+browserTest("a failed deploy shows its log and can be edited, and no deploy replaces a workload", async (tab) => {
+  const repository = `${server.directory}/git/faulty`;
+  commit(repository, { Dockerfile: "FROM host\nRUN echo missing $((6 * 7)); false\n", "prism.yaml": "build: {network: [none]}" });
+  await tab.open("/ui/submit");
+  await tab.follow("Deploy from Git");
+  await tab.fill("Repository URL", `file://${repository}`);
+  await tab.fill("Port", "81");
+  await tab.press("Deploy");
+  await tab.seeState("Failed");
+  await tab.see(".log-lines", "missing 42");
+  await tab.inspect("deploy-failed");
+  await tab.follow("Edit and try again");
+  assert.equal(await tab.main.getByLabel("Port").first().inputValue(), "81");
+
+  await server.api("/workloads/faulty", { workload: "faulty", command: ["true"], replicas: 0 }, "PUT");
+  tab.expectError(/status of 409/);
+  await tab.press("Deploy");
+  await tab.see("[role=alert]", "already exists");
+  await server.api("/workloads/faulty", undefined, "DELETE");
+});
+
+browserTest("a volume's backup schedule is set, changed and removed", async (tab) => {
+  const repositories = await server.api("/repositories");
+  if (repositories.items.length === 0) await server.api("/repositories/main", { location: `${server.directory}/backups`, passphrase: "a long hunter passphrase" }, "PUT");
+  await server.api("/volumes/ledger", { size: "8Mi" }, "PUT");
+  await tab.open("/ui/volumes");
+  await tab.follow("ledger");
+  await tab.follow("Schedule backups");
+  await tab.fill("When", "0 3 * * *");
+  await tab.press("Save schedule");
+  await tab.see(".facts", "0 3 * * * (UTC)");
+  await tab.open("/ui/volumes/schedules");
+  await tab.inspect("backup-schedules");
+  await tab.follow("Change", tab.row("ledger"));
+  await tab.inspect("backup-schedule");
+  await tab.fill("Weekly", "9");
+  await tab.press("Save schedule");
+  await tab.see(".facts", /0 3 \* \* \*.*9 weekly/s);
+  await tab.follow("Change schedule");
+  await tab.confirm("Remove schedule");
+  await tab.see(".facts", "Not scheduled");
+  await tab.open("/ui/volumes/repositories");
+  await tab.press("Check");
+  await tab.row("main").getByText("Passed").waitFor();
+  await server.api("/volumes/ledger", undefined, "DELETE");
+});

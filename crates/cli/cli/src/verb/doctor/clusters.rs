@@ -23,10 +23,12 @@ pub struct ClusterCheck {
     pub api: String,
     pub is_healthy: bool,
     pub detail: String,
+    /// The check that explains why the server does not answer, if that check fails too.
+    pub service_check: Option<&'static str>,
     /// The server's configuration warnings.
     pub warnings: Vec<String>,
     /// Failed checks of the cluster's node on this machine. A service may have fewer privileges than this shell.
-    failed_checks: Vec<FailedCheck>,
+    pub(super) failed_checks: Vec<FailedCheck>,
 }
 
 /// A capability check that failed on a node.
@@ -103,17 +105,21 @@ async fn check_cluster(name: String, context: Context) -> ClusterCheck {
         }
         _ => Vec::new(),
     };
-    let mut warnings = Vec::new();
+    let (mut warnings, mut service_check) = (Vec::new(), None);
     let result = match client {
         Err(e) => Err(e),
         Ok(client) => match client.call(routes::Health.query("always", true)).await {
             Err(_) if is_former_server(&context) => Err(format!(
                 "this context points to the server this machine ran before it became a worker: prismctl context rm {name}"
             )),
-            Err(e) => Err(match super::service::start_if_stopped(&context.api) {
-                Some(start) if name != context::DEV => format!("its service is stopped: {start}"),
-                _ => e.to_string(),
-            }),
+            Err(e) if name == context::DEV => Err(e.to_string()),
+            Err(e) => {
+                service_check = super::service::check_for(&context.api);
+                Err(match super::service::start_if_stopped(&context.api) {
+                    Some(start) => format!("its service is stopped: {start}"),
+                    None => e.to_string(),
+                })
+            }
             Ok(health) if !health.ready => Err(format!("not ready: {}", health.reasons.join("; "))),
             Ok(health) => match client.call(routes::ClusterGet).await {
                 Ok(info) => {
@@ -128,6 +134,7 @@ async fn check_cluster(name: String, context: Context) -> ClusterCheck {
         name,
         api: context.api,
         failed_checks,
+        service_check,
         warnings,
         is_healthy: result.is_ok(),
         detail: result.unwrap_or_else(|e| e),
@@ -207,20 +214,25 @@ pub fn held_work() -> Option<Capability> {
 
 /// Checks that fail for a local server or worker but pass in this shell.
 pub fn daemon_only_failures(all: &[Capability], contexts: &[ClusterCheck]) -> Vec<Capability> {
-    let mut failed_checks = Vec::new();
+    let mut failed_checks: Vec<Capability> = Vec::new();
     let mut add = |role: &str, found: String, name: &str, impact: &str| {
         if !all.iter().any(|c| c.name == name && !c.works) {
             let when = match name {
                 PRESSURE_CHECK => "immediately".to_owned(),
                 _ => format!("after you restart the {role} while it is idle"),
             };
-            failed_checks.push(Capability {
+            let check = Capability {
                 name: format!("{role}-{name}"),
                 works: false,
                 found,
                 lost: format!("{impact}; a fix takes effect {when}"),
                 required: name == "sandbox",
-            });
+            };
+            // Several contexts can lead to one node, and several nodes can share this machine.
+            let is_same = |other: &Capability| other.name == check.name && other.lost == check.lost;
+            if !failed_checks.iter().any(is_same) {
+                failed_checks.push(check);
+            }
         }
     };
     for context in contexts {

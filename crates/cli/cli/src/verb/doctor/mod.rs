@@ -2,6 +2,7 @@
 
 mod apparmor;
 mod clusters;
+mod findings;
 mod guests;
 mod network;
 mod python_sdk;
@@ -32,7 +33,9 @@ Examples:
   prismctl doctor -o json
 
 Each feature is tested directly, not inferred from version numbers. Exits with
-status 1 if a feature that sandboxes require is missing.
+status 1 if a feature that sandboxes require is missing. Checks that fail for
+one cause are shown as one finding. JSON lists every check, and links such
+checks with `same_cause_as`.
 
 The checks for virtual machines use PRISM_ALLOW_EMULATION, PRISM_LIBVIRT_URI,
 PRISM_MICROVM_KERNEL and PRISM_MICROVM_MODULES. For a running node, see
@@ -151,7 +154,7 @@ pub async fn run(_: &DoctorArgs, globals: &Globals, out: &CliOutput) -> CliResul
         out.print(&guests::problems(&virtualization, out.width()))?;
         if !contexts.is_empty() {
             out.print("\n")?;
-            out.table(&context_table(&contexts))?;
+            out.table(&context_table(&contexts, &capabilities))?;
         }
         out.print(&show::format_warnings(&contexts, out.width()))?;
         out.print(&format!("\n{}\n", summary_line(&capabilities)))?;

@@ -15,7 +15,7 @@ pub(super) async fn run(globals: &Globals, out: &CliOutput) -> CliResult {
         out.table(&show::host_table(&host))?;
         if !contexts.is_empty() {
             out.print("\n")?;
-            out.table(&show::context_table(&contexts))?;
+            out.table(&show::context_table(&contexts, &[]))?;
         }
         out.print(&show::format_warnings(&contexts, out.width()))?;
     } else {

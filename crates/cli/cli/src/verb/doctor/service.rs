@@ -10,11 +10,23 @@ pub fn failed_checks() -> Vec<Capability> {
     if !Path::new("/run/systemd/system").exists() {
         return Vec::new();
     }
-    let mut all = vec![check_service("service", "")];
+    let mut all = vec![check_service("")];
     if !rustix::process::geteuid().is_root() {
-        all.extend([check_service("own-service", " --user"), check_groups()]);
+        all.extend([check_service(" --user"), check_groups()]);
     }
     all.into_iter().flatten().collect()
+}
+
+fn check_name(scope: &str) -> &'static str {
+    match scope {
+        "" => "service",
+        _ => "own-service",
+    }
+}
+
+/// Returns the name of the check for the service that listens at `address`, if one does.
+pub fn check_for(address: &str) -> Option<&'static str> {
+    crate::server_hints::service_scope(address).map(check_name)
 }
 
 /// Returns the command that starts the service for `address`, if it is stopped.
@@ -71,7 +83,8 @@ fn check_groups() -> Option<Capability> {
     })
 }
 
-fn check_service(name: &str, scope: &str) -> Option<Capability> {
+fn check_service(scope: &str) -> Option<Capability> {
+    let name = check_name(scope);
     let properties = output(&format!(
         "systemctl{scope} show prismd.service --property=ActiveState,SubState,NRestarts,Requires,Result,InvocationID,StatusText"
     ));

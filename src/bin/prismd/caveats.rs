@@ -7,16 +7,16 @@ use crate::settings::{Mode, Settings};
 pub fn caveats(settings: &Settings, fallback: UnsandboxedFallback) -> String {
     let sandbox_warning = match fallback {
         UnsandboxedFallback::All => Some(
-            "warning: this node cannot create sandboxes, so sandboxed work will wait for another node; see: prismctl doctor",
+            "warning: this node cannot create sandboxes, so sandboxed work will wait for another node; see: prismctl doctor (check sandbox)",
         ),
         UnsandboxedFallback::WithDisk if settings.mode == Mode::Dev => Some(
-            "warning: this data directory does not support sandbox disks, so sandboxes keep their files in memory, have no snapshots and lose their files when stopped; point --data-dir at a volume",
+            "warning: this data directory does not support sandbox disks, so sandboxes keep their files in memory, have no snapshots and lose their files when stopped; point --data-dir at a volume; see: prismctl doctor (check sandbox-on-disk)",
         ),
         UnsandboxedFallback::WithDisk => Some(
-            "warning: this data directory does not support disk-backed sandboxes; point --data-dir at a volume or local disk; see: prismctl doctor",
+            "warning: this data directory does not support disk-backed sandboxes; point --data-dir at a volume or local disk; see: prismctl doctor (check sandbox-on-disk)",
         ),
         UnsandboxedFallback::OnHostImage => Some(
-            "warning: sandboxes on this node cannot run the host's programs, so they need an image; see: prismctl doctor",
+            "warning: sandboxes on this node cannot run the host's programs, so they need an image; see: prismctl doctor (check host-image)",
         ),
         UnsandboxedFallback::None => None,
     };
@@ -31,7 +31,8 @@ pub fn caveats(settings: &Settings, fallback: UnsandboxedFallback) -> String {
         "warning: with PrivateTmp=, restarting this service removes /tmp for current and future unsandboxed tasks; remove that setting, stop the service and run prismd end",
     );
     let score = prism_sandbox::oom_score_warning().filter(|_| prism_sandbox::in_container());
-    let score = score.map(|warning| format!("warning: {warning}"));
+    let score =
+        score.map(|warning| format!("warning: {warning}; see: prismctl doctor (check oom-score)"));
     let on_stop = describe_stop(settings);
     let lines: Vec<&str> = [
         sandbox_warning,

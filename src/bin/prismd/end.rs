@@ -110,6 +110,7 @@ fn stop_all(
         remove,
         force_kill: &AtomicBool::new(false),
         report,
+        warn: report,
     };
     let external = prism_server::end_workloads(data, supervisor, options);
     if let Some(supervisor) = supervisor {

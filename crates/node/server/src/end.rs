@@ -39,6 +39,8 @@ pub struct EndOptions<'a> {
     pub force_kill: &'a AtomicBool,
     /// Receives progress messages.
     pub report: &'a (dyn Fn(&str) + Sync),
+    /// Receives problems that do not prevent the stop.
+    pub warn: &'a (dyn Fn(&str) + Sync),
 }
 
 prism_types::opaque_debug!(EndOptions<'_>);
@@ -59,7 +61,7 @@ pub fn end_workloads(
             .build()
             .map_err(|e| e.to_string())?;
         runtime.block_on(async {
-            let plan = StopPlan::load(data, options.report);
+            let plan = StopPlan::load(data, options.warn);
             let mut engines = NodeEngines::open(data, supervisor, options.external).await;
             stop_in_order(&plan, &mut engines, options).await;
             engines.close(options.remove).await

@@ -62,15 +62,16 @@ impl NodeExtension for ServerExtension {
         let never_set = AtomicBool::new(false);
         let report = |line: &str| match self.force_kill {
             Some(force_kill) if !force_kill.load(Ordering::Relaxed) => {
-                tracing::warn!("{line}; press Ctrl-C again to kill all workloads")
+                tracing::info!("{line}; press Ctrl-C again to kill all workloads")
             }
-            _ => tracing::warn!("{line}"),
+            _ => tracing::info!("{line}"),
         };
         let options = EndOptions {
             external: self.stops_external_workloads,
             remove: false,
             force_kill: self.force_kill.unwrap_or(&never_set),
             report: &report,
+            warn: &|line| tracing::warn!("{line}"),
         };
         if let Err(why) = end_workloads(data, Some(runtime), options) {
             tracing::warn!("{why}");

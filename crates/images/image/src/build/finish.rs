@@ -12,11 +12,9 @@ use serde_json::{Value, json};
 use super::archive::LayerArchive;
 use super::invalid;
 use super::workspace::BuildWorkspace;
+use crate::StartConfig;
 use crate::source::DOCUMENT_MAX;
 use crate::stream::Compression;
-use crate::{OwnerMapping, StartConfig, layer};
-
-const SINGLE_USER_WARNING: &str = "the node's account has no subordinate IDs, so files that RUN changes or COPY --from reads belong to root and can lose setuid bits and capabilities; see `prismctl doctor`";
 
 impl BuildWorkspace<'_> {
     pub(super) fn finish(&self, root: &StageRoot, config: &ImageConfig) -> io::Result<BuildReport> {
@@ -60,9 +58,6 @@ impl BuildWorkspace<'_> {
         let blobs = digests
             .map(|digest| (digest.clone(), self.blob(digest)))
             .collect();
-        if layer::owners() == OwnerMapping::Caller {
-            self.warn(SINGLE_USER_WARNING)?;
-        }
         let output = BuildOutput {
             manifest: manifest_digest,
             warnings: self.warnings()?,

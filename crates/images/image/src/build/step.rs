@@ -17,6 +17,9 @@ use super::tree::FileTree;
 use super::workspace::BuildWorkspace;
 use super::{binds, commit, copy, invalid};
 use crate::manifest::LAYERS_MAX;
+use crate::{OwnerMapping, layer};
+
+const SINGLE_USER_WARNING: &str = "the node's account has no subordinate IDs, so files that RUN changes or COPY --from reads belong to root and can lose setuid bits and capabilities; see `prismctl doctor`";
 
 /// A step that missed the cache.
 #[derive(Serialize, Deserialize)]
@@ -33,6 +36,11 @@ impl BuildWorkspace<'_> {
             .sources()
             .into_iter()
             .any(|from| *from != FileSource::Context);
+        // Other steps write their owners straight into the layer's archive.
+        let reads_owners = reads_layers || matches!(inputs.action, StepAction::Run(_));
+        if reads_owners && layer::owners() == OwnerMapping::Caller {
+            self.warn(SINGLE_USER_WARNING)?;
+        }
         let identities = reads_layers.then_some(SourceIdentity::Layers).into_iter();
         let mut step = PendingStep {
             root: inputs.root.clone(),

@@ -229,7 +229,8 @@ impl Leader {
         match self.runner.poll_leases(self.control.steady()) {
             LeaseCheck::NotDue => {}
             LeaseCheck::Postponed(gap) => {
-                tracing::warn!(
+                // A suspended laptop causes this too, and the next check makes up for it.
+                tracing::info!(
                     ms = gap.0,
                     "the leader stalled; postponing the node heartbeat check"
                 );

@@ -18,9 +18,9 @@ pub(super) struct StopPlan {
 }
 
 impl StopPlan {
-    pub(super) fn load(data: &Path, report: &(dyn Fn(&str) + Sync)) -> Self {
+    pub(super) fn load(data: &Path, warn: &(dyn Fn(&str) + Sync)) -> Self {
         let specs = prism_daemon::saved_instances(&data.join("worker")).unwrap_or_else(|error| {
-            report(&format!("cannot read the stop order, so Docker containers and libvirt VMs get {GRACE} to stop: {error}"));
+            warn(&format!("cannot read the stop order, so Docker containers and libvirt VMs get {GRACE} to stop: {error}"));
             BTreeMap::new()
         });
         let table = prism_proxy::saved_table(&data.join(prism_daemon::PROXY_DIR));

@@ -55,6 +55,7 @@ impl RegisteredDriver {
 
     /// Returns whether the fingerprint has changed.
     pub(super) fn set_fingerprint(&self, result: DriverResult<Fingerprint>) -> bool {
+        let has_answered = result.is_ok();
         let new = result.unwrap_or_else(|e| Fingerprint {
             kinds: BTreeSet::new(),
             status: DriverOffer {
@@ -69,6 +70,10 @@ impl RegisteredDriver {
         self.fingerprint.send_if_modified(|current| {
             let kinds = &self.kinds;
             match (&current.status.error, &new.status.error) {
+                // A node opens the drivers of guests wherever it finds a monitor, even if nobody uses them.
+                (None, Some(error)) if has_answered && current.kinds.is_empty() => {
+                    tracing::info!(?kinds, %error, "a driver is not set up on this host");
+                }
                 (None, Some(error)) => tracing::warn!(?kinds, %error, "a driver is unavailable"),
                 (Some(_), None) => tracing::info!(?kinds, "a driver is available again"),
                 _ => {}

@@ -141,8 +141,8 @@ impl Supervisor {
         if works && self.template.shares_proc {
             checks.push(shared_proc_check());
         }
-        if let Some(lost) =
-            crate::oom_score::oom_score_warning().filter(|_| self.cgroup_driver.is_none())
+        if let Some(lost) = crate::oom_score::oom_score_warning()
+            .filter(|_| self.cgroup_driver.is_none() || crate::in_container())
         {
             let found = Finding::Fails(
                 "tasks cannot be given a higher OOM score than the server".to_owned(),

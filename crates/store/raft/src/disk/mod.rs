@@ -49,8 +49,10 @@ pub fn sync_file(file: &File) -> io::Result<()> {
     file.sync_data()
 }
 
-/// A sync that takes longer than this logs a warning.
+/// A sync that takes longer than this is logged.
 const SLOW_SYNC: Duration = Duration::from_secs(1);
+/// Any busy disk has a slow sync now and then. One this long makes requests time out.
+const STALLED_SYNC: Duration = Duration::from_secs(10);
 
 /// The failpoints of one atomic file replacement.
 #[derive(Clone, Copy, Debug)]
@@ -159,12 +161,11 @@ impl Disk {
             .and_then(|()| (self.sync)(file))
             .unwrap_or_else(|error| fatal("sync", path, &error));
         let took = started.elapsed();
-        if took > SLOW_SYNC {
-            tracing::warn!(
-                file = %path.display(),
-                took_ms = took.as_millis(),
-                "the disk is slow: one sync delayed all writes"
-            );
+        let (file, took_ms) = (path.display(), took.as_millis());
+        if took > STALLED_SYNC {
+            tracing::warn!(%file, took_ms, "the disk is slow: one sync delayed all writes; move the data directory to a faster or less busy disk");
+        } else if took > SLOW_SYNC {
+            tracing::info!(%file, took_ms, "the disk is slow: one sync delayed all writes");
         }
     }
 

@@ -53,13 +53,12 @@ def invoke(
     if not isinstance(saver, PrismSaver):
         raise UsageError("the graph is not durable; compile it with checkpointer=PrismSaver()")
     configurable = {"thread_id": "main", **(config or {}).get("configurable", {})}
-    config = saver._stored({**(config or {}), "configurable": configurable})
-    options.update(config=config, durability="sync")
-    thread = str(config["configurable"]["thread_id"])
-    parent = current()
+    options.update(config={**(config or {}), "configurable": configurable}, durability="sync")
+    thread = str(configurable["thread_id"])
+    database, parent = saver._open(thread), current()
     # Tasks advance in their recorded order, so each turn may have a task of its own.
     scope = parent.child(parent.claim(f"graph:{thread}", ordered=parent.is_ordered() and _in_task()))
-    return Invocation(scope, saver, saver._open(), thread, graph, input, options, stream).result()
+    return Invocation(scope, saver, database, thread, graph, input, options, stream).result()
 
 
 def _in_task() -> bool:

@@ -104,7 +104,7 @@ export interface AgentInfo {
   namespace: string;
   /** The deployed type that the agent or its ancestor belongs to. */
   type: string | undefined;
-  /** The key within that type. */
+  /** The key within that type. A fork has its original's key, so only `name` is the agent's address. */
   key: string | undefined;
   /** Counts the agent's runs from 1. */
   fence: number;

@@ -4,50 +4,52 @@ from __future__ import annotations
 
 import re
 import sqlite3
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 
 from ..agents.session import Session
+from ..errors import UsageError
 
 
-class FileOwners:
-    """The agents that have used a file. The caller holds the database's lock, and commits.
+class FileOwner:
+    """The agent that last used a file. The caller holds the database's lock, and commits.
 
-    `exists` returns whether the file has data under an ID, such as that of a thread.
+    A fork has its original's key but another name, so it would miss the data under an ID that contains
+    the name. Such an ID is refused and never translated, because the match may be a coincidence.
     """
 
-    def __init__(
-        self, connection: sqlite3.Connection, session: Session, exists: Callable[[str], bool]
-    ) -> None:
-        name, key = session.started["name"], session.environ.get("PRISM_AGENT_KEY")
-        self._execute, self._exists, self._identity = connection.execute, exists, (name, key)
-        self._execute("CREATE TABLE IF NOT EXISTS owners (number INTEGER PRIMARY KEY, name UNIQUE, key)")
-        self._execute("CREATE TABLE IF NOT EXISTS aliases (given PRIMARY KEY, stored)")
-        owners = self._execute("SELECT name, key FROM owners ORDER BY number DESC").fetchall()
-        self._others = [owner for owner in owners if owner[0] != name]
-        self.is_new = not owners or owners[0][0] != name
-        self.has_changed = self.is_new and bool(owners)
+    def __init__(self, connection: sqlite3.Connection, session: Session) -> None:
+        self._connection, self._name = connection, session.started["name"]
+        connection.execute("CREATE TABLE IF NOT EXISTS owner (name)")
+        connection.execute("CREATE TABLE IF NOT EXISTS named_ids (id, owner, PRIMARY KEY (id, owner))")
+        row = connection.execute("SELECT name FROM owner").fetchone()
+        self._recorded: str | None = row[0] if row else None
+        # An older SDK recorded no owner.
+        self._previous: str = self._recorded or session.environ.get("PRISM_AGENT_ORIGINAL", self._name)
+        self.has_changed: bool = self._previous != self._name
+        self._stored_ids: dict[str, str] = {}
 
-    def claim(self) -> None:
-        """Record that the file belongs to this agent."""
-        self._execute("REPLACE INTO owners VALUES (NULL, ?, ?)", self._identity)
+    def claim(self, ids_with: Callable[[str], Iterable[str]]) -> None:
+        """Record that the file belongs to this agent. `ids_with` finds the IDs that contain a text."""
+        execute = self._connection.execute
+        if self.has_changed:
+            rows = [(id, self._previous) for id in ids_with(self._previous)]
+            self._connection.executemany("INSERT OR IGNORE INTO named_ids VALUES (?, ?)", rows)
+        if self._recorded != self._name:
+            execute("REPLACE INTO owner (rowid, name) VALUES (1, ?)", (self._name,))
+        for stored, owner in execute("SELECT id, owner FROM named_ids WHERE owner != ?", (self._name,)):
+            self._stored_ids.update(dict.fromkeys(_renamed(stored, owner, self._name), stored))
 
-    def stored_id(self, given: str) -> str:
-        """Return the ID under which the file has the data for `given`.
-
-        An ID that is made from the agent's name or key changes in a fork, which would lose that data.
-        """
-        if not self._others:
-            return given
-        if alias := self._execute("SELECT stored FROM aliases WHERE given = ?", (given,)).fetchone():
-            return str(alias[0])
-        for owner in self._others:
-            for own, theirs in zip(self._identity, owner):
-                earlier = _replaced(given, own, theirs) if own and theirs else given
-                if earlier != given and self._exists(earlier) and not self._exists(given):
-                    self._execute("INSERT INTO aliases VALUES (?, ?)", (given, earlier))
-                    return earlier
-        return given
+    def check(self, noun: str, id: str) -> None:
+        """Refuse an ID that has this agent's name where stored data has an earlier owner's."""
+        if stored := self._stored_ids.get(id):
+            raise UsageError(
+                f"the {noun} {id!r} contains this agent's name, but a fork has another name than its "
+                f"original, and the earlier data is under {stored!r}; use that ID, and build new ones "
+                "from a constant or the key"
+            )
 
 
-def _replaced(text: str, word: str, other: str) -> str:
-    return re.sub(rf"(?<![A-Za-z0-9]){re.escape(word)}(?![A-Za-z0-9])", lambda _: other, text)
+def _renamed(text: str, old: str, new: str) -> list[str]:
+    """Replace all occurrences, and each by itself, because the others may be constant text."""
+    starts = [match.start() for match in re.finditer(f"(?={re.escape(old)})", text)]
+    return [text.replace(old, new), *(text[:at] + new + text[at + len(old) :] for at in starts)]

@@ -82,6 +82,11 @@ class Tables:
             self.replace(key, rows)
         return rows
 
+    def threads_with(self, text: str) -> list[str]:
+        """Return the thread IDs that contain a text."""
+        query = "SELECT DISTINCT thread_id FROM checkpoints WHERE instr(thread_id, ?)"
+        return [thread for (thread,) in self._connection.execute(query, (text,))]
+
     def latest(self, thread: str, namespace: str) -> Key:
         """Return the key of the newest checkpoint. Its ID is empty if there is none."""
         query = "SELECT max(checkpoint_id) FROM checkpoints WHERE thread_id = ? AND checkpoint_ns = ?"

@@ -57,12 +57,6 @@ fn a_cold_agent_of_a_type_is_forked_across_a_restart() {
 
 #[test]
 #[long]
-fn a_fork_reports_a_file_that_is_named_after_the_key() {
-    run("keyed_file");
-}
-
-#[test]
-#[long]
 fn a_fork_keeps_its_files_after_the_original_is_collected() {
     run("deleted_original");
 }

@@ -25,6 +25,9 @@ pub struct ForkOrigin {
     /// The first original, which is no fork itself.
     #[serde(rename = "f")]
     pub family: AgentId,
+    /// The name of the first original, unless that is the original.
+    #[serde(rename = "o", default, skip_serializing_if = "Option::is_none")]
+    pub first_name: Option<AgentName>,
     /// The ID of the last message that was committed with the fork, or 0 if there was none.
     #[serde(rename = "m", default, skip_serializing_if = "is_default")]
     pub last_message: u64,
@@ -68,6 +71,15 @@ impl AgentRecord {
     /// seeds depend on this ID, so that a fork reads its original's records unchanged.
     pub fn family(&self) -> AgentId {
         self.fork.as_ref().map_or(self.id, |origin| origin.family)
+    }
+
+    /// The name of the first original, or the agent's own if it is no fork. A program's key comes from
+    /// this name, so that a fork finds the state and files that are named after the key.
+    pub fn first_name(&self) -> &AgentName {
+        match &self.fork {
+            Some(origin) => origin.first_name.as_ref().unwrap_or(&origin.name),
+            None => &self.name,
+        }
     }
 
     /// The family, if this is a top-level fork.

@@ -22,6 +22,20 @@ fn a_fork_belongs_to_the_type_and_follows_its_deploys() {
 }
 
 #[test]
+fn a_stored_fork_of_a_fork_knows_the_first_name_by_itself() {
+    let (mut w, ada) = with_original();
+    let bob = w.fork(ada, 1, "chat/bob");
+    w.wake("bob");
+    w.take_turn(bob, "2");
+    let eve = w.fork(bob, 2, "chat/eve");
+    for id in [ada, bob, eve] {
+        let stored = prism_types::named::append(w.agent(id), Vec::new()).unwrap();
+        let agent: AgentRecord = prism_types::named::decode(&stored).unwrap();
+        assert_eq!(agent.first_name(), &name("chat/ada"));
+    }
+}
+
+#[test]
 fn a_fork_cannot_leave_the_type_or_bring_a_program() {
     let (mut w, ada) = with_original();
     let mut upgraded = w.new_fork(ada, 1, "chat/ada-2");

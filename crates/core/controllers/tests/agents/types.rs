@@ -1,6 +1,6 @@
 //! Agent types with programs, quotas, schedules and backups.
 
-use prism_agents::{AgentTypeCommand, NewMessage, Payload, Text};
+use prism_agents::{AgentTypeCommand, NewFork, NewMessage, NewStash, Payload, Text};
 use prism_state::{AccessCommand, AgentNeed, Quota};
 
 use super::*;
@@ -76,6 +76,104 @@ fn a_program_learns_its_key_and_older_workers_can_read_its_name() {
     assert_eq!(spec.agent_name(), Some("chat/Al@example.com"));
     let mut segments = spec.agent.as_ref().unwrap().name.as_str().split('/');
     assert!(segments.all(|segment| segment.parse::<Name>().is_ok()));
+}
+
+fn with_key<'a>(c: &'a TestCluster, key: &str) -> &'a AgentRecord {
+    let full = format!("chat/{key}").parse().unwrap();
+    c.state.agents().named(&name("default"), &full).unwrap()
+}
+
+fn program_call(c: &mut TestCluster, key: &str, call: ProgramCall) {
+    let agent = with_key(c, key);
+    let caller = Caller {
+        agent: agent.id,
+        fence: agent.fence,
+        instance: None,
+    };
+    c.run(table(AgentCommand::Program(caller, call)));
+}
+
+fn begin_turn(c: &mut TestCluster, key: &str) {
+    c.run(send(key));
+    c.advance(2);
+    let mut receive = step(StepAction::Receive {
+        subject: None,
+        timeout: None,
+    });
+    receive.options.turn = true;
+    program_call(c, key, ProgramCall::Begin(Box::new(receive)));
+}
+
+/// `chat/ada`, its fork `chat/ada-2`, and that one's fork `chat/eve`, which is in a turn.
+fn with_forks() -> TestCluster {
+    let mut c = deployed("");
+    begin_turn(&mut c, "ada");
+    for (number, original, fork) in [(1, "ada", "ada-2"), (2, "ada-2", "eve")] {
+        let stash = NewStash {
+            fiber: "".into(),
+            number,
+            state: Payload::null(),
+            changes: Vec::new(),
+            request: 0,
+            keep: Vec::new(),
+            changed_state: false,
+            turn: Some(Ok(Payload::null())),
+            directory: None,
+        };
+        program_call(&mut c, original, ProgramCall::Stash(Box::new(stash)));
+        let original = with_key(&c, original).id;
+        let point = c.state.agents().recent_fork_points(original).next();
+        let new = NewFork {
+            id: AgentId::new(c.now.0 + 1, number.into()),
+            name: format!("chat/{fork}").parse().unwrap(),
+            request: Digest::default(),
+            original,
+            point: point.unwrap().clone(),
+            program: None,
+            messages: Vec::new(),
+            keeps_triggers: false,
+        };
+        c.run(Command::Agent(AgentStateCommand::Fork(Box::new(new), None)));
+        begin_turn(&mut c, fork);
+    }
+    c
+}
+
+#[test]
+fn forks_and_their_sub_agents_have_the_first_key_and_their_own_names() {
+    let mut c = with_forks();
+    let mut spawn = step(StepAction::Spawn(Box::new(prism_agents::NewChild {
+        name: name("helper"),
+        entry: Default::default(),
+        input: None,
+        budget: Default::default(),
+        methods: None,
+    })));
+    spawn.name = "spawn".into();
+    program_call(&mut c, "eve", ProgramCall::Begin(Box::new(spawn)));
+    c.advance(2);
+    let spec = |key| &c.state.agent_instance(with_key(&c, key)).unwrap().spec;
+    for key in ["ada", "ada-2", "eve", "eve/helper"] {
+        assert_eq!(spec(key).env["PRISM_AGENT_KEY"], "ada");
+        assert_eq!(spec(key).env["PRISM_AGENT"], format!("chat/{key}"));
+    }
+    assert_eq!(spec("eve").env["PRISM_AGENT_ORIGINAL"], "chat/ada");
+}
+
+#[test]
+fn a_fork_cannot_reach_the_agent_whose_key_it_has() {
+    let c = with_forks();
+    let may_reach = |from, to| {
+        let (agent, need) = (with_key(&c, from), AgentNeed::Agent(to));
+        c.state.check_agent_right(agent, need).is_ok()
+    };
+    for to in ["chat/ada", "chat/ada/helper"] {
+        let senders = ["ada", "ada-2", "eve"];
+        assert_eq!(senders.map(|it| may_reach(it, to)), [true, false, false]);
+    }
+    for to in ["chat/eve", "chat/adam", "memory/ada"] {
+        assert!(may_reach("eve", to), "{to}");
+    }
 }
 
 #[test]

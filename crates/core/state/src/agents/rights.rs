@@ -1,7 +1,7 @@
 //! Evaluates agents' declared rights. Each ancestor's rights also bind an agent, so that upgrading
 //! one member of a tree cannot give a sub-agent more than its parent.
 
-use prism_agents::AgentRecord;
+use prism_agents::{AgentName, AgentRecord};
 use prism_spec::{AgentRights, JobSpec};
 use prism_types::{AgentId, Reason, Rejection, Rights, TimeMs, TokenId};
 
@@ -119,7 +119,7 @@ impl State {
     /// Checks one action.
     ///
     /// # Errors
-    /// `forbidden` if the agent lacks the right.
+    /// `forbidden` if the agent lacks the right, or is a fork and names the agent whose key it has.
     pub fn check_agent_right(
         &self,
         agent: &AgentRecord,
@@ -127,10 +127,15 @@ impl State {
     ) -> Result<(), Rejection> {
         // The agents of one type share their first segment, but each has its own tree.
         let root = self.agent_lineage(agent).last().unwrap_or(agent);
-        let is_own = |name: &str| {
-            let rest = name.strip_prefix(root.name.as_str());
-            rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
-        };
+        let is_own = |name: &str| is_in_tree(name, &root.name);
+        // A program that builds `TYPE/KEY` to reach itself would change its original instead.
+        if let AgentNeed::Agent(name) = need
+            && root.membership.is_some()
+            && is_in_tree(name, root.first_name())
+            && !is_own(name)
+        {
+            return Err(reaches_original(root));
+        }
         for rights in self.agent_rights(agent) {
             let (field, patterns, name) = match need {
                 AgentNeed::Agent(name) if is_own(name) => break,
@@ -199,6 +204,20 @@ impl State {
             false => Err(lacks(agent, &format!("{missing} in `rights.allow`"))),
         }
     }
+}
+
+fn is_in_tree(name: &str, root: &AgentName) -> bool {
+    let rest = name.strip_prefix(root.as_str());
+    rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+}
+
+fn reaches_original(fork: &AgentRecord) -> Rejection {
+    let message = format!(
+        "fork {} has the key of {}, and cannot reach that agent or its sub-agents; build the program's own address from its name, not from its key",
+        fork.name,
+        fork.first_name()
+    );
+    Rejection::new(Reason::Forbidden, message)
 }
 
 fn lacks(agent: &AgentRecord, right: &str) -> Rejection {

@@ -48,6 +48,8 @@ pub(crate) fn run_spec(template: &AgentProgram, agent: &AgentRecord, fence: u64)
         let seed = AgentIdentity::hash_seed(agent.family()).to_string();
         let variable = AgentIdentity::HASH_SEED_VARIABLE.to_owned();
         spec.env.insert(variable, seed);
+        let original = agent.first_name().to_string();
+        spec.env.insert("PRISM_AGENT_ORIGINAL".to_owned(), original);
     }
     spec.grace = Some(template.grace().min(KILL_AFTER));
     spec.agent = Some(Box::new(AgentIdentity {

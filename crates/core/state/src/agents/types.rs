@@ -104,10 +104,11 @@ impl State {
         })
     }
 
-    /// Tells the program of a type's agent, or of its sub-agent, which type and key it serves.
+    /// Tells the program of a type's agent, or of its sub-agent, which type and key it serves. A fork
+    /// serves the key of its first original.
     pub(crate) fn add_type_variables(&self, agent: &AgentRecord, spec: &mut InstanceSpec) {
-        if self.agent_lineage(agent).any(|it| it.membership.is_some())
-            && let Some((name, key)) = agent.name.type_and_key()
+        if let Some(member) = self.agent_lineage(agent).find(|it| it.membership.is_some())
+            && let Some((name, key)) = member.first_name().type_and_key()
         {
             spec.env.extend([
                 ("PRISM_AGENT".to_owned(), agent.name.to_string()),

@@ -34,8 +34,8 @@ class Coder(prism.Actor):
         self.history: list[str] = []
         self._first_key = read_key()
         self.kept_key = self._first_key
-        # A replay diverges unless this set has the same order as in the original.
-        effect("start:" + "".join(set("abcdefghijklmnop")))
+        # A replay diverges unless the key and the order of this set are the original's.
+        effect(f"start:{prism.info().key}:" + "".join(set("abcdefghijklmnop")))
 
     @prism.on_message
     def edit(self, word: str) -> list[str]:
@@ -49,6 +49,15 @@ class Coder(prism.Actor):
     @prism.method
     def reveal(self) -> None:
         effect(f"keys:{self._first_key}:{self.kept_key}")
+
+    @prism.method
+    def identify(self) -> str:
+        me = prism.info()
+        try:
+            outcome = prism.send(f"{me.type}/{me.key}", "stray")
+        except prism.StepFailed as failed:
+            outcome = failed.code
+        return f"{me.name} {me.key} {outcome}"
 
     @prism.method
     def fill(self, size: int) -> None:

@@ -15,7 +15,7 @@ use prism_spec::AgentSpec;
 use prism_state::{AgentStateCommand, Command, State};
 use prism_types::{AgentId, Reason};
 
-use super::{agent_reply, apply, check_owner, find, keyed_files, read, stored_reply, unexpected};
+use super::{agent_reply, apply, check_owner, find, read, stored_reply, unexpected};
 use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
@@ -59,9 +59,6 @@ async fn fork(app: &App, request: &ApiRequest, body: &ForkBody) -> ApiResult<Com
     let name = body.name.parse::<AgentName>();
     let name = name.map_err(|why| ApiError::from(why).detail("field", "name"))?;
     let point = usable_point(app, &original, body.at).await?;
-    if let Some(warning) = keyed_files::warning(app, &original, &point).await? {
-        request.effect.warn(&warning);
-    }
     let spec = match &body.program {
         Some(program) => Some(parse_program(app, request, &original, &name, program).await?),
         None => None,

@@ -10,7 +10,6 @@ pub(crate) mod feed;
 pub(crate) mod forks;
 pub(crate) mod handlers;
 mod jobs;
-mod keyed_files;
 pub(crate) mod keys;
 pub(crate) mod lifecycle;
 pub(crate) mod messages;

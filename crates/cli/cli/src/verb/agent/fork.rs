@@ -34,7 +34,7 @@ pub struct ForkArgs {
     /// Start after this turn; turns count from 1 [default: the last finished turn]
     #[arg(long, value_name = "TURN", value_parser = clap::value_parser!(u64).range(1..))]
     at: Option<u64>,
-    /// Name of the fork; TYPE/KEY if the original belongs to a type
+    /// Name of the fork; TYPE/KEY if the original belongs to a type. Its program still sees the original's key
     #[arg(
         long = "as",
         value_name = "NEW",

@@ -38,6 +38,7 @@ impl Draft<'_> {
             name: original.name.clone(),
             turn: point.turn,
             family: original.family(),
+            first_name: (original.fork.is_some()).then(|| original.first_name().clone()),
             last_message: 0,
             keeps_triggers,
         };

@@ -27,7 +27,7 @@ async function followLinks(tab, token, filterText) {
   await tab.open("/ui/search");
   await tab.logIn(token);
   const found = await tab.page.evaluate(crawl, { base: tab.base, pagesMax: PAGES_MAX, filterText });
-  assert.deepEqual(found.broken, []);
+  assert.ok(found.broken.length === 0, found.broken.join("\n"));
   assert.ok(found.isComplete, `more than ${PAGES_MAX} pages, the last of them ${found.pages.slice(-5)}`);
   return found;
 }

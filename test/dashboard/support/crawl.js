@@ -12,20 +12,23 @@ export async function crawl({ base, pagesMax, filterText }) {
   const queue = [];
   const found = { pages: [], broken: [], actions: [], isComplete: false };
 
-  function add(address, from, mayBeGone = false) {
+  function add(address, from, { mayBeGone = false, isFilter = false } = {}) {
     const url = new URL(address, from);
-    if (!url.href.startsWith(`${base}/`)) return;
+    // A sandbox's files are a whole system, with broken symbolic links of its own.
+    const isFile = url.pathname.includes("/sandboxes/") && url.searchParams.has("path");
+    if (isFile || !url.href.startsWith(`${base}/`)) return;
     const path = generalize(url.pathname);
-    const keys = [path, ...Array.from(url.searchParams, ([name, value]) => `${path}?${name}=${generalize(value)}`)];
+    const params = [...url.searchParams].filter(([name, value]) => value && name !== "namespace");
+    const keys = [path, ...params.map(([name, value]) => `${path}?${name}=${generalize(value)}`)];
     // An event outlives its subject, so its link must not stand for other links of that shape.
     const fresh = keys.filter((key) => !seen.has(key) && !(mayBeGone && seen.has(`event ${key}`)));
     for (const key of fresh) seen.add(mayBeGone ? `event ${key}` : key);
-    if (fresh.length > 0) queue.push({ url: url.href, from, mayBeGone });
+    if (fresh.length > 0) queue.push({ url: url.href, from, mayBeGone, isFilter });
   }
 
   function read(page, url) {
     for (const link of page.querySelectorAll("a[href]:not([href^='#'])")) {
-      add(link.getAttribute("href"), url, link.closest("#table-events, #table-audit") !== null);
+      add(link.getAttribute("href"), url, { mayBeGone: link.closest("#table-events") !== null });
     }
     for (const form of page.querySelectorAll("main form[method=post]")) {
       found.actions.push(new URL(form.getAttribute("action") ?? "", url).href.slice(base.length));
@@ -34,18 +37,20 @@ export async function crawl({ base, pagesMax, filterText }) {
       const target = new URL(field.form.getAttribute("action"), url);
       target.search = new URLSearchParams([...new FormData(field.form)]);
       target.searchParams.set(field.name, filterText);
-      add(target, url);
+      add(target, url, { isFilter: true });
     }
   }
 
-  async function visit({ url, from, mayBeGone }) {
+  async function visit({ url, from, mayBeGone, isFilter }) {
     const response = await fetch(inSession(url), { headers: { accept: "text/html" } });
     found.pages.push(url.slice(base.length));
     if (!response.headers.get("content-type")?.startsWith("text/html") && response.ok) return response.body?.cancel();
     const page = new DOMParser().parseFromString(await response.text(), "text/html");
-    if (response.ok && page.body.classList.contains("app")) return read(page, url);
-    if (mayBeGone && [404, 410].includes(response.status)) return;
-    found.broken.push(`${response.status} ${url} from ${from}: ${page.querySelector("[role=alert]")?.textContent.trim()}`);
+    const isPage = response.ok && page.body.classList.contains("app");
+    if ((isFilter && isPage) || (mayBeGone && [404, 410].includes(response.status))) return;
+    if (isPage && !page.getElementById("filter-problem")) return read(page, url);
+    const cause = page.querySelector("[role=alert], #filter-problem")?.textContent.trim();
+    found.broken.push(`${response.status} ${url} from ${from}: ${cause}`);
   }
 
   add(`${base}/`, location.href);

@@ -44,25 +44,21 @@ impl PageContext {
         Ok(check_status(response).await?)
     }
 
-    /// The filters that a request for a list has copied from the page's address.
-    fn typed_filters(&self, request: &ApiRequest) -> Vec<&'static str> {
+    /// Whether a request for a list has a filter from the page's address.
+    fn is_filtered_list(&self, request: &ApiRequest) -> bool {
         let route = request.route();
-        let is_list = !route.is_mutating() && route.has_param("cursor");
-        let names = request.query.iter().map(|(name, _)| *name);
-        let typed = names.filter(|name| *name != "namespace" && self.query(name).is_some());
-        typed.filter(|_| is_list).collect()
+        let mut names = request.query.iter().map(|(name, _)| *name);
+        route.has_param("cursor")
+            && route.path_params().next().is_none()
+            && names.any(|name| name != "namespace" && self.query(name).is_some())
     }
 
     /// Reads a response. A refused filter gives an empty list, so that its form stays on the page.
     async fn read(&self, request: ApiRequest) -> PageResult<Vec<u8>> {
-        let filters = self.typed_filters(&request);
+        let is_filtered = self.is_filtered_list(&request);
         match self.open(request).await {
             Ok(response) => Ok(read_body(response).await?.into()),
-            Err(error)
-                if error
-                    .refused_field()
-                    .is_some_and(|it| filters.contains(&it)) =>
-            {
+            Err(error) if is_filtered && error.status.as_u16() == 400 => {
                 self.report_filter_problem(error.message);
                 Ok(EMPTY_PAGE.to_vec())
             }

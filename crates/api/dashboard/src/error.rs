@@ -55,15 +55,6 @@ impl PageError {
         Self::new(StatusCode::INTERNAL_SERVER_ERROR, message.to_string())
     }
 
-    /// The field or query parameter whose value the API refused.
-    pub(crate) fn refused_field(&self) -> Option<&str> {
-        let body = self
-            .api
-            .as_ref()
-            .filter(|_| self.status == StatusCode::BAD_REQUEST)?;
-        body.details["field"].as_str()
-    }
-
     /// Whether the request may have taken effect despite the error.
     pub(crate) fn may_have_applied(&self) -> bool {
         let api = self.api.as_ref();
@@ -93,7 +84,8 @@ impl PageError {
                     .text("Code", &error.code)
                     .text("Request ID", &error.request_id)
             }),
-            events_url: is_missing.then(|| cx.url_with("/ui/events", &[("subject", subject)])),
+            events_url: (is_missing && cx.can(prism_api::Op::EventList))
+                .then(|| cx.url_with("/ui/events", &[("subject", subject)])),
         };
         Layout::new(title).status(self.status).render(cx, &page)
     }

@@ -41,13 +41,28 @@ fn table(cx: &PageContext, events: &[EventView]) -> Table {
             Cell::text(&audit.actor),
             Cell::text(&audit.op),
             Cell::code(event.resource.as_ref().unwrap_or(&event.subject))
-                .href(cx.url_with("/ui/events", &[("subject", &event.subject)])),
+                .href(history_url(cx, event)),
             Cell::text(&audit.from),
             Cell::code(&audit.request_id).tone(Tone::Muted),
         ];
         table.row(event.seq, cells);
     }
     table
+}
+
+/// A bare name can belong to several kinds and namespaces, so the link gives both.
+fn history_url(cx: &PageContext, event: &EventView) -> String {
+    let is_name = event.subject.parse::<prism_types::Id>().is_err();
+    let subject = event
+        .resource
+        .as_ref()
+        .filter(|_| is_name)
+        .unwrap_or(&event.subject);
+    let namespace = event.namespace.as_ref().map_or("", |name| name.as_str());
+    cx.url_with(
+        "/ui/events",
+        &[("subject", subject), ("namespace", namespace)],
+    )
 }
 
 async fn verify(cx: PageContext) -> PageResult {

@@ -75,7 +75,7 @@ pub(crate) fn table(cx: &PageContext, events: &[EventView]) -> Table {
     let columns = vec![
         Column::text("Time"),
         Column::text("Kind").secondary(),
-        Column::text("Subject"),
+        Column::text("Subject").secondary(),
         Column::wide("Message"),
     ];
     let mut table = Table::new(cx, "Events", columns).empty("No events yet.");

@@ -48,16 +48,8 @@ async fn totals(cx: PageContext) -> PageResult {
         .fold(Tabs::new("Group by"), |tabs, (label, value)| {
             tabs.choice(&cx, label, "by", value)
         });
-    // The form must stay on the page while a date is incomplete.
-    let (rows, next, subtitle) = match request.query("by", by).call(&cx).await {
-        Ok(page) => (
-            page.items,
-            page.next,
-            "Totals for the current month in UTC, unless you enter dates.".to_owned(),
-        ),
-        Err(error) if error.status.as_u16() == 400 => (Vec::new(), None, error.message),
-        Err(error) => return Err(error),
-    };
+    let page = request.query("by", by).call(&cx).await?;
+    let (rows, next) = (page.items, page.next);
     let filters = Filters::new(&cx)
         .search("from", "From (YYYY-MM)")
         .search("to", "To (YYYY-MM)")
@@ -66,7 +58,8 @@ async fn totals(cx: PageContext) -> PageResult {
         .filters(filters)
         .empty("No usage in this period.")
         .next(next);
-    let mut layout = Layout::new("Usage").subtitle(subtitle);
+    let mut layout = Layout::new("Usage")
+        .subtitle("Totals for the current month in UTC, unless you enter dates.");
     if rows.iter().any(|row| row.model_calls > 0) && cx.can(Op::ModelCallList) {
         layout = layout.link("Model calls", cx.url("/ui/model-calls"));
     }

@@ -130,7 +130,8 @@ impl Cell {
         self
     }
 
-    /// Leaves only the text of a link to a section that the user may not see.
+    /// Leaves only the text of a link to a section that the user may not see. Tables do this for
+    /// their cells.
     pub(crate) fn checked(mut self, cx: &PageContext) -> Self {
         self.href = self.href.filter(|href| super::is_reachable(cx, href));
         self

@@ -23,7 +23,7 @@ impl SendForm {
     /// Returns `None` if the API would refuse the message.
     pub(super) fn offer(cx: &PageContext, agent: &AgentView) -> Option<Self> {
         let has_ended = matches!(agent.state, AgentState::Completed | AgentState::Cancelled);
-        let is_allowed = cx.caller().may_in(Op::AgentSend, &agent.namespace);
+        let is_allowed = cx.can_in(Op::AgentSend, &agent.namespace);
         (is_allowed && !has_ended).then(|| Self::new(cx, agent))
     }
 

@@ -185,7 +185,10 @@ fn facts(cx: &PageContext, agent: &AgentView) -> Facts {
         } else {
             "Last node"
         };
-        facts = facts.cell(label, Cell::link(name, cx.url(&format!("/ui/nodes/{id}"))));
+        facts = facts.cell(
+            label,
+            Cell::link(name, cx.url(&format!("/ui/nodes/{id}"))).checked(cx),
+        );
     }
     // A conversation shows the unread messages at its end.
     if agent.turns.is_none() {

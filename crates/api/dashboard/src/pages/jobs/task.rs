@@ -145,7 +145,7 @@ fn facts(cx: &PageContext, task: &TaskView, node: Option<&NodeView>) -> Facts {
     let link = task
         .node
         .as_ref()
-        .map(|name| Cell::link(name, cx.url(&format!("/ui/nodes/{name}"))));
+        .map(|name| Cell::link(name, cx.url(&format!("/ui/nodes/{name}"))).checked(cx));
     let known = [
         (
             "Last heartbeat",

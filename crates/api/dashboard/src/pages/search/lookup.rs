@@ -52,6 +52,7 @@ impl Match {
     pub(super) fn shown_state(&self) -> Option<&str> {
         match self.status.as_deref().or(self.state.as_deref()) {
             None | Some("QUEUED" | "RUNNING") if self.paused == Some(true) => Some("PAUSED"),
+            None if self.paused.is_some() => Some("ACTIVE"),
             state => state,
         }
     }

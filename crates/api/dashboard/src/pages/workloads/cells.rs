@@ -53,7 +53,7 @@ pub(crate) fn problem(workload: &WorkloadView) -> Cell {
 
 pub(crate) fn node(cx: &PageContext, id: Option<NodeId>, name: Option<&str>) -> Cell {
     match id.zip(name) {
-        Some((id, name)) => Cell::link(name, cx.url(&format!("/ui/nodes/{id}"))),
+        Some((id, name)) => Cell::link(name, cx.url(&format!("/ui/nodes/{id}"))).checked(cx),
         None => Cell::optional(id),
     }
 }

@@ -69,12 +69,12 @@ impl SettingsOwner {
 }
 
 pub(crate) async fn edit(app: &Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {
+    let (id, app) = (workloads::id_of(app, &request).await?, app.clone());
     let body: WorkloadEditBody = request.json()?;
     if body.pending_secrets.is_some() {
         let message = "pending_secrets: only a plan takes this field; set the secrets first";
         return Err(ApiError::invalid(message).detail("field", "pending_secrets"));
     }
-    let (id, app) = (workloads::id_of(app, &request).await?, app.clone());
     // A client that hangs up must not leave a new volume without its workload.
     run_to_completion(async move {
         let applied = commit(&app, &request, id, &body).await?;

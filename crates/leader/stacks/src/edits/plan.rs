@@ -15,8 +15,8 @@ use super::SettingsOwner;
 use crate::apps;
 
 pub(crate) async fn plan(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
-    let body: WorkloadEditBody = request.json()?;
     let id = workloads::id_of(app, request).await?;
+    let body: WorkloadEditBody = request.json()?;
     let owner = SettingsOwner::find(app, id).await?;
     let read = |s: &State| {
         let target = EditTarget::read(s, request, id)?;

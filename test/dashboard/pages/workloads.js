@@ -52,7 +52,7 @@ const SERVE = `echo "mode $MODE"; test "$MODE" != broken && exec /busybox httpd 
 async function review(tab, section, fields) {
   await tab.follow(`Edit ${section}`);
   for (const [label, value] of Object.entries(fields)) await tab.fill(label, value);
-  await tab.inspect(`edit-${section.replace(" ", "-")}`);
+  if (section === "variables") await tab.inspect("edit-variables");
   await tab.press("Review");
 }
 
@@ -72,14 +72,22 @@ browserTest("an app's settings are edited, and a broken edit is explained", asyn
   assert.deepEqual((await settled()).secrets, [{ name: "blog-api-key", env: "API_KEY" }]);
   for (const [section, fields] of [["host names", { "Host name": "blog.example" }], ["size", { Memory: "96Mi" }], ["volumes", { "Mount path": "/data" }]]) {
     await review(tab, section, fields);
-    await tab.screenshot(`plan-${section.replace(" ", "-")}`);
     await tab.press("Apply");
     await settled();
   }
   await tab.see("#summary a", "https://blog.example");
   await tab.see("#size-section", "96 MiB");
   await tab.see("#volumes-section a");
-  await tab.inspect("app");
+
+  await tab.follow("Edit secrets");
+  await tab.main.getByLabel("API_KEY").selectOption("Replace the value");
+  await tab.inspect("edit-secrets");
+  await tab.press("Review");
+  await tab.see(".plan", "new value");
+  await tab.fill("Value", "hunter22");
+  await tab.press("Apply");
+  await settled();
+  assert.deepEqual((await server.api(BLOG)).stale_secrets, []);
 
   await review(tab, "variables", { MODE: "broken" });
   await tab.press("Apply");
@@ -108,3 +116,19 @@ browserTest("without JavaScript, an edit keeps other values and yields to a newe
   assert.deepEqual((await server.api("/workloads/notes")).spec.env, { ...env, MINE: "two\nlines", THEIRS: "new" });
   await server.api("/workloads/notes", undefined, "DELETE");
 }, { javaScriptEnabled: false });
+
+browserTest("an edit that abandons a volume's data needs consent", async (tab) => {
+  const volumes = [{ name: "ledger-old", at: "/data", size: "1Mi", keep: true }];
+  await server.api("/workloads/ledger", { ...spec("ledger"), workload: "ledger", volumes }, "PUT");
+  await server.api("/workloads/ledger?wait=20s");
+  await tab.open("/ui/workloads/ledger/edit/volumes");
+  await tab.main.getByLabel("Unmount /data").check();
+  await tab.fill("Mount path", "/data");
+  await tab.press("Review");
+  await tab.see(".notice.bad", "ledger-old");
+  await tab.screenshot("plan-loss");
+  await tab.main.getByLabel("Accept the data loss").check();
+  await tab.press("Apply");
+  await tab.see("#volumes-section", "ledger-data");
+  await server.api("/workloads/ledger?volumes=true", undefined, "DELETE");
+});

@@ -25,7 +25,7 @@ pub(super) fn table(
         Column::text(""),
     ];
     let mut table = Table::new(cx, "History", columns);
-    for revision in revisions {
+    for (index, revision) in revisions.iter().enumerate() {
         let number = revision.revision;
         let rollback = workload.rollback(cx, number).when(!revision.current);
         let row = vec![
@@ -33,10 +33,7 @@ pub(super) fn table(
             Cell::badge(result(revision)),
             Cell::time(cx, revision.created),
             Cell::optional(revision.author.as_deref()),
-            Cell::text(match &revision.commit {
-                Some(commit) => format!("Commit {}. {}", cells::commit(commit), summary(revision)),
-                None => summary(revision),
-            }),
+            Cell::text(summary(revision, revisions.get(index + 1))),
             Cell::action(rollback),
         ];
         table.row(number, row);
@@ -54,20 +51,24 @@ fn result(revision: &RevisionView) -> Badge {
     }
 }
 
-fn summary(revision: &RevisionView) -> String {
-    let mut parts: Vec<String> = revision
-        .changes
-        .iter()
-        .take(CHANGES_MAX)
-        .map(describe)
-        .collect();
-    if revision.changes.len() > CHANGES_MAX {
-        parts.push(format!("{} more", revision.changes.len() - CHANGES_MAX));
+fn summary(revision: &RevisionView, previous: Option<&RevisionView>) -> String {
+    let commit = revision.commit.as_deref();
+    let commit = commit.filter(|_| previous.is_none_or(|it| it.commit != revision.commit));
+    // A new commit says more than the digests of its image.
+    let is_image = |it: &FieldChangeView| matches!(it.field.as_str(), "image" | "image.digest");
+    let changes = values::shown(&revision.changes).filter(|it| commit.is_none() || !is_image(it));
+    let mut parts = Vec::from_iter(changes.map(describe));
+    if parts.len() > CHANGES_MAX {
+        let more = parts.drain(CHANGES_MAX..).count();
+        parts.push(format!("{more} more"));
+    }
+    if let Some(commit) = commit {
+        parts.insert(0, format!("Commit {}", cells::commit(commit)));
     }
     if revision.cause == RevisionCause::Restart {
         parts.insert(0, "Restarted".to_owned());
     } else if revision.revision == 1 {
-        parts.push("Created".to_owned());
+        parts.insert(0, "Created".to_owned());
     }
     if let Some(failure) = &revision.failure {
         parts.push(format!("failed: {}", cells::excerpt(&failure.message)));

@@ -121,7 +121,14 @@ fn overrides(cx: &PageContext, workload: &ManagedWorkload) -> Option<(String, Ac
             "Keep the running values",
         ),
     };
-    let action = workload.action(cx, Op::WorkloadEdit, label, "/forget");
+    let mut action = workload.action(cx, Op::WorkloadEdit, label, "/forget");
+    // Every edit gives the workload the current values of its secrets.
+    if !workload.view.stale_secrets.is_empty() {
+        action =
+            action.confirm("This also restarts the workload with its changed secrets. Continue?");
+    } else if workload.view.stack.is_some() {
+        action = action.confirm("Let the next deploy return to the Compose file's values?");
+    }
     Some((text, action.hidden("etag", workload.view.tag())))
 }
 

@@ -44,17 +44,25 @@ pub(super) fn command(words: &[Value]) -> String {
     Vec::from_iter(words.iter().filter_map(Value::as_str).map(quote)).join(" ")
 }
 
+/// The API identifies a secret's value by the time at which it was set.
+fn is_secret_version(change: &FieldChangeView) -> bool {
+    let mut sides = change.from.iter().chain(&change.to);
+    change.field.starts_with("secrets.") && sides.any(|it| it.starts_with("version "))
+}
+
+/// The changes without the versions of attached and detached secrets, which `secrets` covers.
+pub(super) fn shown(changes: &[FieldChangeView]) -> impl Iterator<Item = &FieldChangeView> {
+    let is_replacement = |it: &FieldChangeView| it.from.is_some() && it.to.is_some();
+    changes
+        .iter()
+        .filter(move |it| !is_secret_version(it) || is_replacement(it))
+}
+
 /// The old and the new value of a change. `None` means that the field is unset or hidden.
 pub(super) fn sides(change: &FieldChangeView) -> [Option<String>; 2] {
     let (from, to) = (change.from.as_deref(), change.to.as_deref());
-    // The API identifies a secret's value by the time at which it was set.
-    let is_version = |side: Option<&str>| side.is_none_or(|it| it.starts_with("version "));
-    if change.field.starts_with("secrets.") && is_version(from) && is_version(to) {
-        let (old, new) = match from.and(to) {
-            Some(_) => ("earlier value", "new value"),
-            None => ("attached", "attached"),
-        };
-        return [from.map(|_| old.to_owned()), to.map(|_| new.to_owned())];
+    if is_secret_version(change) {
+        return ["earlier value", "new value"].map(|it| Some(it.to_owned()));
     }
     let is_list = ["publish", "routes", "secrets", "volumes"].contains(&change.field.as_str());
     let write = |side: &str| match serde_json::from_str(side) {

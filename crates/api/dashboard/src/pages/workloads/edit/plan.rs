@@ -26,6 +26,8 @@ struct PlanPage<'a> {
     plan: &'a WorkloadEditPlan,
     losses: Vec<String>,
     notes: Vec<String>,
+    /// What the next deploy does to the edit. For an app, the API warns if it undoes it.
+    outlook: &'static str,
     secret: Option<&'a PendingSecret>,
     /// The attached secrets that have a value already.
     existing: Vec<&'a String>,
@@ -104,6 +106,16 @@ impl<'a> Review<'a> {
             plan,
             losses: DataImpactView::lines(&self.losses()),
             notes: DataImpactView::lines(&harmless),
+            outlook: match (&session.workload.view.stack, &session.workload.source.app) {
+                _ if self.body == WorkloadEditBody::default() => "",
+                (Some(_), _) => {
+                    "The stack's later deploys keep this change, whatever its Compose file says."
+                }
+                (None, None) => {
+                    "Applying the workload's file again replaces this change, so copy it into that file."
+                }
+                (None, Some(_)) => "",
+            },
             secret: self.secret.as_ref(),
             existing: attached.filter(|name| !is_pending(name)).collect(),
             fields: Vec::from_iter(
@@ -167,7 +179,7 @@ fn changes(cx: &PageContext, workload: &EditedWorkload) -> Table {
     ];
     let label = format!("Changes of {}", workload.name);
     let mut table = Table::new(cx, label, columns).empty("No setting changes.");
-    for change in &workload.changes {
+    for change in values::shown(&workload.changes) {
         let sides = values::sides(change).map(|side| side.map_or_else(Cell::empty, Cell::code));
         table.row(
             &change.field,

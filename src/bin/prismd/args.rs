@@ -9,7 +9,7 @@ use crate::etcd::StoreArgs;
 use crate::help;
 use crate::issuer::IssuerArgs;
 
-static VERSION: std::sync::LazyLock<String> = std::sync::LazyLock::new(|| {
+pub(crate) static VERSION: std::sync::LazyLock<String> = std::sync::LazyLock::new(|| {
     format!(
         "{} (commit {}, data format {})",
         env!("CARGO_PKG_VERSION"),
@@ -236,6 +236,8 @@ pub(crate) enum DaemonCommand {
         #[arg(long)]
         yes: bool,
     },
+    /// Print the version, commit and data format of this program
+    Version,
     /// Write the man pages for prismd and prismctl to a directory
     #[command(hide = true)]
     Manual {

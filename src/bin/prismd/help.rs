@@ -1,6 +1,7 @@
-//! Topics and examples for `prismd --help`, and the shorter help of `prismd dev`.
+//! Topics and examples for `prismd --help`, the shorter help of `prismd dev`, and the pages of `-h`.
 
 use clap::{Arg, Command};
+use prism_cli::short_help::ShortHelp;
 
 pub(crate) const NODE: &str = "Node";
 pub(crate) const CLUSTER: &str = "Cluster";
@@ -59,6 +60,44 @@ After a restart, a node starts no work on backed-up data until it reaches a
 leader, because the data may have been recovered on another node. Force a start
 only if you know that it was not. Otherwise two copies accept writes, and the
 cluster keeps only those of the recovered copy.";
+
+pub(crate) const SHORT: &[ShortHelp] = &[
+    ShortHelp {
+        path: "",
+        body: "\
+Examples:
+  prismd dev
+  prismd --bootstrap --serf=0.0.0.0:4200 --api=0.0.0.0:8008
+  prismd --role=worker --join=first-node:4200 --token-file=join.token
+
+Common options:
+      --bootstrap          Create a cluster with this node as its first server
+      --join <SERVERS>     Join a cluster through these HOST:PORT addresses
+      --token-file <FILE>  Join with a token from `prismctl server join-token`
+      --role <ROLE>        Run as `server` or `worker` [default: server]
+      --serf <ADDRESS>     Listen for other nodes on this address
+      --api <ADDRESS>      Serve the API here [default: 127.0.0.1:8008]
+      --data-dir <DIR>     Keep this node's data in this directory
+      --config <FILE>      Read settings from this TOML file",
+    },
+    ShortHelp {
+        path: "dev",
+        body: "\
+Examples:
+  prismd dev
+  prismd dev --data-dir ./prism-data --volume datasets=/srv/datasets:ro
+
+Common options:
+      --api <ADDRESS>      Serve the API here [default: 127.0.0.1:8008 if free]
+      --data-dir <DIR>     Keep this node's data in this directory
+      --volume <NAME=DIR>  Offer a directory to jobs and sandboxes as a volume
+      --docker-driver      Accept workloads of the kind `docker`
+      --allow-emulation    Run virtual machines without KVM, slowly
+      --log-level <LEVEL>  Log error, warn, info, debug or trace [default: info]
+
+prismctl uses the node at once. Ctrl-C stops the node and everything it runs.",
+    },
+];
 
 /// Hides the cluster, store and issuer flags from `prismd dev --help`. They are still parsed.
 ///

@@ -74,10 +74,12 @@ impl Write for Line<'_> {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         let Self(log, level) = self;
         let mut dropped = log.dropped.lock().unwrap_or_else(PoisonError::into_inner);
+        let masked = String::from_utf8_lossy(line);
+        let masked = prism_cli::hide_secrets(&masked);
         let text = [
             log.notice(&dropped).as_bytes(),
             log.prefix(*level).as_bytes(),
-            line,
+            masked.as_bytes(),
         ]
         .concat();
         let timeout = if dropped.lines == 0 {

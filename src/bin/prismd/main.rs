@@ -12,6 +12,7 @@ mod args;
 mod borrowed;
 mod caveats;
 mod container_init;
+mod dev_log;
 mod drivers;
 mod e2b;
 mod end;
@@ -68,9 +69,11 @@ fn main() -> ExitCode {
         print!("{}", prism_failpoints::list());
         return ExitCode::SUCCESS;
     }
-    let args = help::hide_cluster_flags_in_dev(prism_cli::without_empty_variables(Args::command()))
-        .try_get_matches()
-        .and_then(|m| Args::read(&m));
+    let definition =
+        || help::hide_cluster_flags_in_dev(prism_cli::without_empty_variables(Args::command()));
+    let words = Vec::from_iter(std::env::args_os());
+    let args = prism_cli::short_help::parse(definition, help::SHORT, &words)
+        .and_then(|matches| Args::read(&matches));
     let args = match args {
         Ok(args) => args,
         Err(e) => return prism_cli::report_usage_error(&e),
@@ -163,6 +166,11 @@ fn fail(code: &'static str, exit: u8, message: &str, next: Option<&str>) -> Exit
 /// Runs the subcommands that start no node. Returns `None` if a node should start.
 fn run_offline_command(args: &Args) -> Option<ExitCode> {
     let usage_error = |why: &str| prism_cli::fail(Fault::Usage.as_code(), EXIT_USAGE, why, None);
+    if matches!(args.command, Some(args::DaemonCommand::Version)) {
+        // A closed standard output is not a failure.
+        let _ = writeln!(std::io::stdout(), "prismd {}", *args::VERSION);
+        return Some(ExitCode::SUCCESS);
+    }
     if let Some(request) = args.recover() {
         return Some(match request {
             Ok((data, yes)) => {
@@ -259,11 +267,14 @@ fn start_logging(settings: &Settings) {
         // a file on a full disk.
         .log_internal_errors(false);
     let registry = tracing_subscriber::registry();
+    let ansi = std::io::IsTerminal::is_terminal(&std::io::stderr())
+        && std::env::var_os("NO_COLOR").is_none_or(|set| set.is_empty());
     if settings.log_json {
         registry.with(log.json().with_filter(filter)).init();
+    } else if settings.mode == Mode::Dev && level < LevelFilter::DEBUG {
+        let log = log.with_ansi(ansi).event_format(dev_log::ShortLines);
+        registry.with(log.with_filter(filter)).init();
     } else {
-        let ansi = std::io::IsTerminal::is_terminal(&std::io::stderr())
-            && std::env::var_os("NO_COLOR").is_none_or(|set| set.is_empty());
         registry
             .with(log.with_ansi(ansi).with_filter(filter))
             .init();

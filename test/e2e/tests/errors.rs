@@ -25,6 +25,32 @@ fn normalize(text: &str, place: &TestEnv) -> String {
     mask_after(&text, "process ", 0, "PID")
 }
 
+#[test]
+fn no_error_repeats_a_secret_from_the_command_line() {
+    TestEnv::new().bash(
+        r#"while read -r line; do
+    if said=$(${line//SECRET/Zq7hunter2} 2>&1 < /dev/null); then same "$line" 'a failure'; fi
+    [[ ${said,,} != *hunter* ]] || same "$said" 'no secret'
+done << 'END'
+prismctl secret --local set db=SECRET
+prismctl secret --local set db SECRET
+prismctl secret db=SECRET
+prismctl env set DATABASE_URL=SECRET
+prismctl env set shop PASSWORD SECRET
+prismctl run --env =SECRET -- true
+prismctl run --env 1A=SECRET -- true
+prismctl run TOKEN=SECRET python3 app.py
+prismctl --api ftp://ada:SECRET@127.0.0.1:1 ls
+prismctl context use pt_01k8z3v6m0000000000000000a_SECRETSECRET
+prismd pj1.SECRET.SECRET.SECRET
+prismd --role=worker --join=127.0.0.1:1 --token-file=pj1.SECRET.SECRET.SECRET
+prismd dev --api=http://ada:SECRET@127.0.0.1:1
+END
+prismctl context add lab --api http://ada:hunter2@127.0.0.1:1 < /dev/null
+fails http://127.0.0.1:1 prismctl ls"#,
+    );
+}
+
 /// Replaces each run of exactly `len` alphanumeric characters after `prefix`. If `len` is 0,
 /// replaces any run of digits.
 fn mask_after(text: &str, prefix: &str, len: usize, placeholder: &str) -> String {

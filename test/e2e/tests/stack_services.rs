@@ -59,6 +59,15 @@ same "$(stack exec db sh -c 'echo $VERSION') $(stack exec web -- sh -c 'echo $VE
 }
 
 #[test]
+fn a_rollback_undoes_only_the_latest_deploy() {
+    run(
+        r#"stack up; VERSION=2 stack up db; VERSION=3 stack up --no-deps web; prismctl rollback shop
+same "$(stack exec db sh -c 'echo $VERSION') $(stack exec web -- sh -c 'echo $VERSION')" '2 1'
+fails 'name a service' stack rollback"#,
+    );
+}
+
+#[test]
 fn services_stop_in_order_and_return_with_their_files() {
     run(r#"stack up; stack exec web touch /kept
 stack stop; stack start web; stack restart web

@@ -15,6 +15,7 @@ use crate::verb::sandbox::SandboxCommand;
 use crate::verb::sweep::SweepCommand;
 use crate::verb::workload::WorkloadCommand;
 use crate::work::WorkCommand;
+use crate::work::manage::ManageCommand;
 
 static CLOSED_AT_FIRST_WRITE: OnceLock<bool> = OnceLock::new();
 
@@ -67,6 +68,8 @@ pub fn has_outcome(command: &Command) -> bool {
         | Command::Job(JobCommand::Wait(_) | JobCommand::Submit(_))
         | Command::Pipeline(PipelineCommand::Wait { .. })
         | Command::Sweep(SweepCommand::Run(_)) => true,
+        Command::Manage(command) => !matches!(command, ManageCommand::Get { .. }),
+        Command::ManageKind(request) => request.changes(),
         Command::Job(_)
         | Command::Sweep(_)
         | Command::Pipeline(_)

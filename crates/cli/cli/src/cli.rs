@@ -9,8 +9,9 @@ use prism_types::nearest;
 
 use crate::server::ErrorContext;
 use crate::settings::Globals;
+use crate::work::manage::{ManageCommand, ManageRequest};
 use crate::work::{self, WorkCommand};
-use crate::{help, kinds, verb};
+use crate::{help, kinds, short_help, verb};
 
 const ABOUT: &str = "Run jobs, services, sandboxes and agents on your own machines";
 
@@ -94,6 +95,12 @@ pub enum Command {
     /// The commands that take any kind of work.
     #[command(flatten)]
     Work(WorkCommand),
+    /// The commands that show or change any kind of work.
+    #[command(flatten)]
+    Manage(ManageCommand),
+    /// One of those commands under the subcommand of a kind, such as `agent stop`.
+    #[command(skip)]
+    ManageKind(ManageRequest),
     /// Connect to running work with OpenSSH, without sshd in its image
     Ssh(Box<verb::ssh::SshArgs>),
     /// List model calls with their tokens, cost and latency
@@ -115,7 +122,7 @@ pub enum Command {
     #[command(subcommand)]
     Sandbox(verb::sandbox::SandboxCommand),
     /// Deploy and manage long-running services
-    #[command(subcommand)]
+    #[command(subcommand, aliases = ["service", "services"])]
     Workload(verb::workload::WorkloadCommand),
     /// Run Compose files as stacks of workloads
     Stack(Box<verb::stack::StackArgs>),
@@ -207,6 +214,8 @@ pub enum Command {
     /// Manage saved cluster connections and select the current one
     #[command(subcommand)]
     Context(verb::context::ContextCommand),
+    /// Print the versions of this client and of the server
+    Version(verb::version::VersionArgs),
     /// Print a shell completion script
     Completion(verb::completion::CompletionArgs),
 }
@@ -214,7 +223,18 @@ pub enum Command {
 impl Command {
     /// Describes the command's subject, so that an error can suggest a fix.
     pub fn about(&self) -> ErrorContext {
-        let (noun, listed, (subject, changes)) = match self {
+        let (noun, has_ls, (subject, mutates)) = self.description();
+        ErrorContext {
+            noun,
+            has_ls,
+            subject,
+            mutates,
+        }
+    }
+
+    /// The fields of [`Self::about`], in their order.
+    fn description(&self) -> (&'static str, bool, (Option<String>, bool)) {
+        match self {
             Self::Run(_) => ("job", true, (None, true)),
             Self::Job(c) => ("job", true, c.about()),
             Self::Sweep(c) => ("sweep", true, c.about()),
@@ -267,21 +287,21 @@ impl Command {
             Self::Server(c) => ("join token", false, (None, c.changes())),
             Self::Ca(c) => ("node", true, (None, c.changes())),
             Self::Explain(_) => ("job", true, (None, false)),
-            Self::Apply(_) | Self::Ls(_) | Self::Work(_) | Self::Ssh(_) | Self::Calls(_) => {
-                ("work", false, (None, false))
-            }
+            Self::Apply(_)
+            | Self::Ls(_)
+            | Self::Work(_)
+            | Self::Manage(_)
+            | Self::ManageKind(_)
+            | Self::Ssh(_)
+            | Self::Calls(_) => ("work", false, (None, false)),
             Self::Info(_) | Self::Mcp | Self::Top(_) | Self::Events(_) => {
                 ("job", false, (None, false))
             }
-            Self::Doctor(_) | Self::Context(_) | Self::Completion(_) | Self::Example(_) => {
-                ("context", false, (None, false))
-            }
-        };
-        ErrorContext {
-            noun,
-            has_ls: listed,
-            subject,
-            mutates: changes,
+            Self::Doctor(_)
+            | Self::Context(_)
+            | Self::Completion(_)
+            | Self::Example(_)
+            | Self::Version(_) => ("context", false, (None, false)),
         }
     }
 }
@@ -295,7 +315,11 @@ impl Cli {
     /// Reads a shared verb, such as `sweep logs`, as the command that it was copied from.
     fn shared_verb(matches: &ArgMatches) -> Option<Result<Command, clap::Error>> {
         let (noun, of_noun) = matches.subcommand()?;
-        let (kind, verb) = (WorkType::named(noun)?, of_noun.subcommand_name()?);
+        let verb = of_noun.subcommand_name()?;
+        if kinds::manage_verbs(noun).contains(&verb) {
+            return Some(ManageRequest::of_noun(noun, of_noun).map(Command::ManageKind));
+        }
+        let kind = WorkType::named(noun)?;
         let row = kinds::row(kind);
         if row.job_verbs.contains(&verb) {
             return Some(FromArgMatches::from_arg_matches(of_noun).map(Command::Job));
@@ -318,10 +342,11 @@ impl Cli {
             <Globals as clap::Args>::augment_args(clap::Command::new("prismctl")).subcommand(run)
         };
         let read = |command| crate::without_empty_variables(command).try_get_matches_from(args);
+        let full = || crate::without_empty_variables(Self::definition());
         args.get(1)
             .filter(|verb| *verb == "run")
             .and_then(|_| read(only_run()).ok())
-            .map_or_else(|| read(Self::definition()), Ok)
+            .map_or_else(|| short_help::parse(full, short_help::PRISMCTL, args), Ok)
             .and_then(|matches| {
                 let mut globals = Globals::from_arg_matches(&matches)?;
                 globals.note_sources(&matches);
@@ -337,16 +362,16 @@ impl Cli {
 const SYNONYMS: &[(&str, &[&str])] = &[
     ("add", &["create"]),
     ("create", &["apply"]),
-    ("delete", &["rm", "cancel"]),
+    ("delete", &["rm", "cancel", "down"]),
     ("deploy", &["apply"]),
     ("describe", &["get", "info"]),
     ("inspect", &["get", "info"]),
-    ("kill", &["cancel", "rm"]),
+    ("kill", &["cancel", "stop", "rm"]),
     ("list", &["ls"]),
     ("new", &["create"]),
     ("ps", &["ls"]),
-    ("remove", &["rm", "cancel"]),
-    ("rm", &["cancel"]),
+    ("remove", &["rm", "cancel", "down"]),
+    ("rm", &["cancel", "down"]),
     ("show", &["get", "info"]),
     ("status", &["get", "info"]),
     ("stop", &["cancel", "rm"]),
@@ -419,6 +444,15 @@ mod tests {
         "exec -it web --slot 1 -- sh",
         "cp job/train:out . --task 3",
         "forward web 8080:80",
+        "get job/train type/chat -o json",
+        "stop a b --yes",
+        "rm shop --volumes --accept-data-loss -d",
+        "rollback shop/web --to 2",
+        "app restart shop",
+        "agent stop chat/ada",
+        "stack rollback -p shop web",
+        "service ls",
+        "version --client",
         "sweep logs x --task 3 --tail 5",
         "schedule logs nightly",
         "agent wait a --time-limit 1m",

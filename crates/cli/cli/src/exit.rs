@@ -237,11 +237,12 @@ impl Failure {
         } else {
             ("", "")
         };
-        let body = text::fill(&text::escape_lines(&self.message), "error: ", columns);
+        let printable = |it: &str| text::escape_lines(&crate::hide_secrets(it));
+        let body = text::fill(&printable(&self.message), "error: ", columns);
         let mut output = body.replacen("error:", &format!("{on}error:{off}"), 1);
         if let Some(next) = &self.next {
             output.push('\n');
-            output.push_str(&text::fill(&text::escape_lines(next), "  next: ", columns));
+            output.push_str(&text::fill(&printable(next), "  next: ", columns));
         }
         let mut explain_hint = format!("prismctl explain {}", self.code);
         if let Some(request) = &self.request {

@@ -17,7 +17,9 @@ fn groups() -> [(&'static str, Vec<&'static str>); 8] {
         ("App commands", words("env app")),
         (
             "Common commands for all work",
-            words("ls logs wait exec cp forward ssh explain calls"),
+            words(
+                "ls get logs wait exec cp forward ssh stop start restart rollback rm explain calls",
+            ),
         ),
         (
             "Work commands by kind",
@@ -35,7 +37,10 @@ fn groups() -> [(&'static str, Vec<&'static str>); 8] {
             "Access commands",
             words("login logout whoami token user oidc namespace usage allowance model ca"),
         ),
-        ("Client commands", words("context doctor completion mcp")),
+        (
+            "Client commands",
+            words("context doctor version completion mcp"),
+        ),
     ]
 }
 

@@ -50,6 +50,19 @@ pub const fn row(kind: WorkType) -> KindRow {
     }
 }
 
+/// Those of `get`, `rm`, `stop`, `start`, `restart` and `rollback` that a subcommand gets from the
+/// top level, because they apply to its kind and it has none of its own.
+pub fn manage_verbs(noun: &str) -> &'static [&'static str] {
+    match noun {
+        "job" | "sweep" => &["stop", "start", "restart"],
+        "pipeline" => &["stop"],
+        "schedule" | "agent" => &["stop", "start"],
+        "sandbox" => &["restart"],
+        "app" => &["stop", "start", "restart", "rollback", "rm"],
+        _ => &[],
+    }
+}
+
 /// Adds the shared verbs to each kind's subcommand.
 pub fn add_shared_verbs(mut root: clap::Command) -> clap::Command {
     for kind in WorkType::ALL {
@@ -60,6 +73,15 @@ pub fn add_shared_verbs(mut root: clap::Command) -> clap::Command {
         let verbs = of_job.chain(common).flatten();
         let verbs = Vec::from_iter(verbs.map(|it| it.clone().display_order(999)));
         root = root.mut_subcommand(kind.as_str(), |noun| noun.subcommands(verbs));
+    }
+    for noun in WorkType::ALL.iter().map(|it| it.as_str()).chain(["app"]) {
+        let verbs = manage_verbs(noun)
+            .iter()
+            .filter_map(|it| root.find_subcommand(it));
+        // The text after the help is about other kinds.
+        let verbs = verbs.map(|it| it.clone().display_order(999).after_help(None::<&str>));
+        let verbs = Vec::from_iter(verbs);
+        root = root.mut_subcommand(noun, |noun| noun.subcommands(verbs));
     }
     root
 }

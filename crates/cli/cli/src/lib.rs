@@ -27,6 +27,7 @@ mod local;
 mod log_lines;
 mod manual;
 mod missing_files;
+mod missing_script;
 mod model_args;
 mod offload_args;
 mod output;
@@ -38,10 +39,12 @@ mod server;
 mod server_hints;
 mod server_startup;
 mod settings;
+pub mod short_help;
 pub mod signals;
 mod spec_file;
 mod stdio;
 mod symlinks;
+mod typed_secrets;
 mod ulimits;
 mod upload_filter;
 mod upload_links;
@@ -64,12 +67,14 @@ use prism_types::Reason;
 use server::Server;
 use settings::Globals;
 pub use settings::{debug_requested, without_empty_variables};
+pub use typed_secrets::hide_secrets;
 use verb::job::JobCommand;
 use verb::model::{ModelCommand, PriceCommand};
 use verb::pipeline::{self, PipelineCommand};
 use verb::run::RunAccess;
 use verb::sweep::SweepCommand;
 use work::WorkCommand;
+use work::manage::ManageRequest;
 
 /// Runs the command line of this process. Must be called before any thread or runtime exists.
 pub fn main() -> ExitCode {
@@ -150,6 +155,11 @@ fn dispatch(cli: Cli, out: &CliOutput) -> CliResult {
     match cli.command {
         Command::Completion(args) => verb::completion::run(&args, out),
         Command::Apply(args) => with_server(args.command()?, &globals, out),
+        Command::Manage(command) => ManageRequest::from(command).run(&globals, out),
+        Command::ManageKind(request) => request.run(&globals, out),
+        Command::Version(args) => {
+            run_to_completion(runtime()?, verb::version::run(&args, &globals, out))
+        }
         Command::Context(command) => verb::context::run(command, &globals, out),
         Command::Example(args) => verb::example::run(&args, out),
         Command::Explain(args) => match args.page(out) {
@@ -204,12 +214,16 @@ fn applies_to_local_runs(globals: &Globals, out: &CliOutput) -> Result<bool, Fai
 }
 
 /// Runs a command against the stored local runs.
-fn without_server(mut command: Command, out: &CliOutput) -> CliResult {
+fn without_server(command: Command, out: &CliOutput) -> CliResult {
+    run_to_completion(runtime()?, Box::pin(on_local_runs(command, out)))
+}
+
+async fn on_local_runs(mut command: Command, out: &CliOutput) -> CliResult {
     if backend::is_remote_only() {
         return Err(settings::no_server(None));
     }
     if pipeline::local::has_subject(&command) {
-        return run_to_completion(runtime()?, Box::pin(pipeline::local::run(command, out)));
+        return Box::pin(pipeline::local::run(command, out)).await;
     }
     if let Command::Calls(args) = &mut command
         && args.work.is_none()
@@ -220,7 +234,7 @@ fn without_server(mut command: Command, out: &CliOutput) -> CliResult {
     }
     let as_job = match &command {
         Command::Ls(args) if verb::run::has_any() => {
-            return run_to_completion(runtime()?, args.run(None, out));
+            return args.run(None, out).await;
         }
         Command::Work(work) => work.for_local_run().transpose()?,
         _ => None,
@@ -232,37 +246,35 @@ fn without_server(mut command: Command, out: &CliOutput) -> CliResult {
         .clone()
         .filter(|job| !verb::run::has_run(job, RunAccess::Read));
     let is_local_retry = is_retry_of_run(&command);
-    run_to_completion(runtime()?, async {
-        if let Command::Job(command) = &command
-            && let Some(result) = verb::job::local_runs::run_multi_job(command, out).await
+    if let Command::Job(command) = &command
+        && let Some(result) = verb::job::local_runs::run_multi_job(command, out).await
+    {
+        return result;
+    }
+    let outcome = match (command, job) {
+        (Command::Job(JobCommand::Rm(args)) | Command::Sweep(SweepCommand::Rm(args)), _)
+            if verb::run::has_any() =>
         {
-            return result;
+            Some(verb::job::remove_local(&args, out).await)
         }
-        let outcome = match (command, job) {
-            (Command::Job(JobCommand::Rm(args)) | Command::Sweep(SweepCommand::Rm(args)), _)
-                if verb::run::has_any() =>
-            {
-                Some(verb::job::remove_local(&args, out).await)
-            }
-            (Command::Job(JobCommand::Ls { list, which }), _) => {
-                verb::job::local_runs::jobs(&list, &which, out).await
-            }
-            (Command::Sweep(SweepCommand::Ls { list, which }), _) => {
-                verb::job::local_runs::sweeps(&list, &which, out, verb::sweep::listing).await
-            }
-            (Command::Sweep(SweepCommand::Compare { sweeps }), _) => {
-                Some(verb::sweep::compare(&sweeps, None, out).await)
-            }
-            (command, Some(job)) => {
-                let query = async |server: &Server| execute(command, server, out).await;
-                verb::run::with_latest_run(&job, access, out, query).await
-            }
-            _ => None,
-        };
-        outcome.unwrap_or_else(|| match settings::no_server(unknown.as_deref()) {
-            failure if is_local_retry => Err(failure.next(RUN_AGAIN)),
-            failure => Err(failure),
-        })
+        (Command::Job(JobCommand::Ls { list, which }), _) => {
+            verb::job::local_runs::jobs(&list, &which, out).await
+        }
+        (Command::Sweep(SweepCommand::Ls { list, which }), _) => {
+            verb::job::local_runs::sweeps(&list, &which, out, verb::sweep::listing).await
+        }
+        (Command::Sweep(SweepCommand::Compare { sweeps }), _) => {
+            Some(verb::sweep::compare(&sweeps, None, out).await)
+        }
+        (command, Some(job)) => {
+            let query = async |server: &Server| execute(command, server, out).await;
+            verb::run::with_latest_run(&job, access, out, query).await
+        }
+        _ => None,
+    };
+    outcome.unwrap_or_else(|| match settings::no_server(unknown.as_deref()) {
+        failure if is_local_retry => Err(failure.next(RUN_AGAIN)),
+        failure => Err(failure),
     })
 }
 
@@ -524,6 +536,9 @@ async fn run_subcommand(command: Command, server: &Server, out: &CliOutput) -> C
         Command::Whoami => verb::login::whoami(server, out).await,
         Command::Run(_)
         | Command::Apply(_)
+        | Command::Manage(_)
+        | Command::ManageKind(_)
+        | Command::Version(_)
         | Command::Ssh(_)
         | Command::Login(_)
         | Command::Example(_)

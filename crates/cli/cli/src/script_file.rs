@@ -1,17 +1,15 @@
-//! Turns a script into a job, as `sbatch` does, and warns about local files that a command mentions but does
-//! not upload.
+//! Turns a script into a job, as `sbatch` does.
 
 use std::fs::File;
 use std::io::Read;
 use std::path::{Component, Path, PathBuf};
 
-use prism_spec::{JobSpec, Submission, Work};
+use prism_spec::{Submission, Work};
 use serde_json::{Map, Value, json};
 
 use crate::exit::Failure;
 use crate::output::CliOutput;
-use crate::output::text::quoted;
-use crate::{spec_file, volumes};
+use crate::spec_file;
 
 /// Script extensions, each with the interpreter for a script without a shebang. `None` leaves the
 /// choice to the job spec.
@@ -124,6 +122,15 @@ impl Script {
     }
 }
 
+/// Whether `path` is a program, including one that Prism has no default interpreter for.
+pub fn is_script(path: &Path) -> bool {
+    let extension = path.extension().and_then(|e| e.to_str());
+    matches!(
+        extension,
+        Some("ts" | "mts" | "mjs" | "cjs" | "php" | "go" | "jar")
+    ) || Script::detect(path).is_some()
+}
+
 /// Whether `path` has a job file extension.
 pub fn has_job_extension(path: &Path) -> bool {
     let extension = path.extension().and_then(|e| e.to_str());
@@ -155,62 +162,6 @@ pub fn relative_to_cwd(path: &Path) -> Option<String> {
     });
     let parts = parts.collect::<Option<Vec<_>>>()?;
     (!parts.is_empty()).then(|| parts.join("/"))
-}
-
-/// Returns the local files that a command names by relative path. An absolute path would not refer to an upload.
-pub fn mentioned_files(command: &[String]) -> Vec<String> {
-    let is_separator = |c: char| c.is_whitespace() || "='\";".contains(c);
-    let words = command
-        .iter()
-        .flat_map(|word| word.split(is_separator).chain([word.as_str()]))
-        .filter(|word| !word.starts_with('/'));
-    let mut files = Vec::new();
-    for path in words.filter_map(|word| relative_to_cwd(Path::new(word))) {
-        if Path::new(&path).is_file() && !files.contains(&path) {
-            files.push(path);
-        }
-    }
-    files
-}
-
-/// Warns if a command names local files that are not uploaded. This is not an error, because the
-/// node may have them too.
-pub fn warn_not_uploaded(spec: &JobSpec, out: &CliOutput) {
-    let (Work::Array { command, .. } | Work::Map { command, .. }) = &spec.work else {
-        return;
-    };
-    let is_local_only = |path: &str| {
-        !spec.files.iter().any(|file| file.path == path)
-            && !volumes::is_mounted(spec, Path::new(path))
-            && Path::new(path).is_file()
-    };
-    let mut local_only = mentioned_files(command);
-    local_only.retain(|path| is_local_only(path));
-    // A command such as `rm -f {item}` would succeed even without the files.
-    if let Work::Map { lines, .. } = &spec.work
-        && let Some(item) = lines
-            .get(0)
-            .filter(|item| spec.volumes.is_empty() && !item.starts_with('/'))
-        && relative_to_cwd(Path::new(item)).is_some_and(|path| is_local_only(&path))
-    {
-        out.note(&format!(
-            "items such as {} are local files that tasks cannot access: mount their directory with --volume",
-            quoted(item)
-        ));
-    }
-    if !local_only.is_empty() {
-        let flag = |path: &String| match crate::missing_files::enclosing_venv(Path::new("."), path)
-        {
-            Some(dir) => format!("--volume {}", quoted(dir)),
-            None => format!("--file {}", quoted(path)),
-        };
-        let flags: Vec<String> = local_only.iter().map(flag).collect();
-        out.note(&format!(
-            "the command mentions files that are not uploaded: {}; to include them, add {}",
-            local_only.join(", "),
-            flags.join(" ")
-        ));
-    }
 }
 
 #[cfg(test)]

@@ -125,15 +125,13 @@ impl Server {
             self.client =
                 self.client
                     .with_outage_wait(Duration::from_secs(600), |address, error| {
-                        use std::io::Write;
                         let why = match error {
                             ClientError::Api { body, .. } => {
                                 format!("{address} reports: {}", body.message)
                             }
                             _ => format!("{address} is unreachable or has no leader"),
                         };
-                        let why = crate::output::text::escape(&why);
-                        let _ = writeln!(crate::stdio::stderr(), "{why}; waiting up to 10 minutes");
+                        print_notice(&format!("{why}; waiting up to 10 minutes"));
                     });
         }
         self
@@ -223,8 +221,7 @@ impl Server {
 
     fn warn_missing_namespace(&self, missing: &Failure) {
         self.namespace_warning.call_once(|| {
-            let why = crate::output::text::escape(missing.message());
-            let _ = writeln!(crate::stdio::stderr(), "warning: {why}");
+            print_notice(&format!("warning: {}", missing.message()));
         });
     }
 
@@ -288,13 +285,8 @@ impl Server {
             } else {
                 "failed"
             };
-            let _ = writeln!(
-                crate::stdio::stderr(),
-                "{}: {} {outcome} in {:?}",
-                self.address(),
-                op.name(),
-                started.elapsed()
-            );
+            let (address, took) = (self.address(), started.elapsed());
+            print_notice(&format!("{address}: {} {outcome} in {took:?}", op.name()));
         }
         let is_list =
             scoped && !Route::of(op).is_mutating() && Route::of(op).path_params().next().is_none();
@@ -381,7 +373,10 @@ impl Server {
 }
 
 fn print_notice(notice: &str) {
-    let line = format!("{}\n", crate::output::text::escape(notice));
+    let line = format!(
+        "{}\n",
+        crate::output::text::escape(&crate::hide_secrets(notice))
+    );
     // Standard error may be closed.
     let _ = crate::stdio::stderr().write_all(line.as_bytes());
 }

@@ -188,6 +188,9 @@ fn resolve_file(
         ResolveError::Spec(e) => Failure::from(e),
         ResolveError::File(why) => Failure::file(format!("{}: {why}", path.display())),
     })?;
+    if let Some(warning) = crate::missing_script::file_warning(&submission, directory) {
+        crate::project::note(&warning);
+    }
     if let Some(build) = &mut submission.local.build {
         crate::image_build::spec::locate(build, directory);
         if transfer == FileTransfer::InlineIfSmall {

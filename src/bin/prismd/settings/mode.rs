@@ -125,7 +125,7 @@ fn mode(
     match (command, bootstrap) {
         (None, false) if joins && !worker => Ok(Mode::Join),
         (None, false) if worker => Ok(Mode::Worker),
-        (Some(DaemonCommand::Server(_) | DaemonCommand::End { .. } | DaemonCommand::ForceStart { .. } | DaemonCommand::Purge { .. } | DaemonCommand::Manual { .. }), _) => {
+        (Some(DaemonCommand::Server(_) | DaemonCommand::End { .. } | DaemonCommand::ForceStart { .. } | DaemonCommand::Purge { .. } | DaemonCommand::Version | DaemonCommand::Manual { .. }), _) => {
             Err("this subcommand does not start a node".to_owned())
         }
         (Some(_), _) | (None, true) if worker => Err("--role=worker cannot be used with `dev` or --bootstrap; a worker joins an existing cluster with --join and --token-file".to_owned()),

@@ -32,6 +32,56 @@ fails 'prismctl ls' prismctl logs nothing"#,
 }
 
 #[test]
+fn a_service_and_a_sandbox_stop_start_and_go_back_by_name() {
+    on_one_node(
+        r#"apply "command: $nap"; apply "command: $nap, env: {A: b}"; prismctl sandbox create --name box
+prismctl exec box -- touch kept; prismctl stop web box
+same "$(prismctl get web box -o json | field '[item.status for item in items]')" '["STOPPED","STOPPED"]'
+prismctl start web box; prismctl restart box; prismctl exec box -- test -e kept
+prismctl rollback web; has revision 1; fails 'sandbox create --snapshot' prismctl rollback box
+ends 1 prismctl rm web typo box; lacks 'web|box' prismctl ls"#,
+    );
+}
+
+#[test]
+fn a_stopped_job_or_schedule_starts_again() {
+    on_one_node(
+        r#"prismctl example nightly; prismctl apply nightly; prismctl job submit --name slow -- $nap
+status() { prismctl get slow -o json | field status; }
+prismctl stop slow nightly 2> said; grep 'stopping job slow cancels it' said; says PAUSED prismctl ls schedule
+says CANCELLED status; prismctl start slow nightly; soon says RUNNING status; says ACTIVE prismctl ls schedule
+prismctl job stop slow; prismctl rm slow"#,
+    );
+}
+
+#[test]
+fn a_change_is_refused_unless_its_names_are_certain() {
+    on_one_node(
+        r#"apply "command: $nap"; prismctl sandbox create --name web; prismctl sandbox create --name box
+ends 2 prismctl rm box web; says RUNNING prismctl get box
+export PRISM_TOKEN=$(prismctl token create limited --role operator --resource workloads)
+fails 'prismctl stop workload/web' prismctl stop web; has status RUNNING; prismctl stop workload/web"#,
+    );
+}
+
+#[test]
+fn a_script_that_was_not_uploaded_is_named() {
+    on_one_node(
+        r#"echo 'print(1)' > app.py; prismctl sandbox create --name box
+fails 'prismctl sandbox cp ./app.py box:/work/app.py' prismctl exec box -- python3 app.py
+apply 'command: python3 app.py' --detach 2> said; grep -F 'files: [app.py]' said"#,
+    );
+}
+
+#[test]
+fn version_and_service_lead_somewhere() {
+    on_one_node(
+        r#"same "$(prismctl version -o json | field 'server.version == client.version')" true
+same "$(prismd version)" "$(prismd --version)"; prismctl service ls"#,
+    );
+}
+
+#[test]
 fn a_tasks_logs_have_both_streams_a_tail_and_a_pattern() {
     on_one_node(
         r#"prismctl job submit --name count -- 'seq 30; echo problem >&2'
@@ -53,11 +103,12 @@ same "$(offers cp bo)" boxer:; same "$(offers workload get bo)" ''; same "$(offe
 }
 
 #[test]
-fn ls_logs_and_wait_find_local_runs() {
+fn top_level_commands_find_local_runs() {
     TestEnv::new().bash(&script(
         "[[ $(prismctl doctor) != *remote-only* ]] || skip_optional 'needs local runs'
 echo '--- {job: once, command: echo hello}' > job.yaml; prismctl run job.yaml
-says '^job  *once  *COMPLETED' prismctl ls; same $(prismctl logs once) hello; prismctl wait job/once",
+says '^job  *once  *COMPLETED' prismctl ls; same $(prismctl logs once) hello; prismctl wait job/once
+says COMPLETED prismctl get once; fails 'prismctl run' prismctl start once; prismctl rm once; ends 4 prismctl get once",
     ));
 }
 

@@ -236,13 +236,6 @@ impl CliOutput {
     /// # Errors
     /// See [`CliOutput::print`].
     pub fn doc(&self, value: &Value, table: impl FnOnce() -> Table) -> Result<(), Failure> {
-        if let Some(buffered) = self.buffered().as_mut() {
-            match value["items"].as_array() {
-                Some(items) => buffered.extend_from_slice(items),
-                None => buffered.push(value.clone()),
-            }
-            return Ok(());
-        }
         self.print(&self.format_doc(value, table))
     }
 
@@ -278,8 +271,15 @@ impl CliOutput {
         self.buffered.lock()
     }
 
-    /// A document as [`CliOutput::doc`] prints it.
+    /// A document as [`CliOutput::doc`] prints it. Empty while documents are merged or dropped.
     pub fn format_doc(&self, value: &Value, table: impl FnOnce() -> Table) -> String {
+        if let Some(buffered) = self.buffered().as_mut() {
+            match value["items"].as_array() {
+                Some(items) => buffered.extend_from_slice(items),
+                None => buffered.push(value.clone()),
+            }
+            return String::new();
+        }
         match self.format {
             Format::Json => doc::json(value),
             Format::Yaml => doc::yaml(value),
@@ -303,7 +303,8 @@ impl CliOutput {
             return;
         }
         // Use a single write, as other commands may share standard error. Ignore errors, as it may be closed.
-        let _ = crate::stdio::stderr().write_all(format!("{}\n", text::escape_lines(s)).as_bytes());
+        let line = format!("{}\n", text::escape_lines(&crate::hide_secrets(s)));
+        let _ = crate::stdio::stderr().write_all(line.as_bytes());
     }
 
     /// Prints a message to standard error, but only with `-v`.

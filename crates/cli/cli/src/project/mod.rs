@@ -32,7 +32,7 @@ pub fn note(text: &str) {
     let _ = writeln!(
         crate::stdio::stderr(),
         "{}",
-        text.replace(char::is_control, "?")
+        crate::hide_secrets(text).replace(char::is_control, "?")
     );
 }
 

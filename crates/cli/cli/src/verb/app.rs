@@ -30,8 +30,7 @@ Examples:
   prismctl app get shop
   prismctl app get shop --settings > prism.yaml
 
-`prismctl workload history`, `rollback` and `rm` act on the whole app when they
-get its name.")]
+`prismctl workload history NAME` lists the app's revisions.")]
     Get {
         /// Name of the app
         name: String,

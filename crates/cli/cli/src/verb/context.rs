@@ -125,6 +125,18 @@ pub fn run(command: ContextCommand, globals: &Globals, out: &CliOutput) -> CliRe
     Ok(Exit::Ok)
 }
 
+/// The client never sends a URL's password, but later commands would print it.
+fn without_login(api: String, out: &CliOutput) -> String {
+    let Some((scheme, (_, host))) = api
+        .split_once("://")
+        .and_then(|(scheme, rest)| Some((scheme, rest.rsplit_once('@')?)))
+    else {
+        return api;
+    };
+    out.note("the user and password in the URL are not saved, because Prism does not use them");
+    format!("{scheme}://{host}")
+}
+
 fn add(
     name: &Name,
     (credentials, keep_current): (CredentialArgs, bool),
@@ -136,6 +148,7 @@ fn add(
             "prismctl context add {name} --api https://HOST:8008 --pin PIN"
         ))
     })?;
+    let api = without_login(api, out);
     // Store absolute paths, because later commands may run in another directory.
     let absolute = |path: PathBuf| std::path::absolute(&path).unwrap_or(path);
     let token = match (&credentials.token_file, &credentials.cert) {

@@ -46,6 +46,7 @@ pub mod token;
 pub mod top;
 pub mod usage;
 pub mod user;
+pub mod version;
 pub mod volume;
 pub mod webhook;
 pub mod workload;

@@ -41,6 +41,9 @@ enum SecretCommand {
     Set {
         /// Secret name
         name: String,
+        /// Accepted only so that the error can explain where a value goes
+        #[arg(hide = true)]
+        value: Vec<String>,
         /// Read the value from this file
         #[arg(long, visible_alias = "from-file")]
         file: Option<PathBuf>,
@@ -89,6 +92,9 @@ pub async fn run(args: SecretArgs, server: Option<&Server>, out: &CliOutput) -> 
         return Err(Failure::usage("--pool needs a server"));
     }
     let (name, file) = match args.command {
+        SecretCommand::Set { name, value, .. } if name.contains('=') || !value.is_empty() => {
+            return Err(value_as_argument(&name));
+        }
         SecretCommand::Set {
             name,
             vault: Some(vault),
@@ -138,6 +144,13 @@ pub async fn run(args: SecretArgs, server: Option<&Server>, out: &CliOutput) -> 
         None => format!("secret {name} is {action}; this applies to work that starts from now on"),
     });
     Ok(Exit::Ok)
+}
+
+fn value_as_argument(argument: &str) -> Failure {
+    let name = argument.split('=').next();
+    let name = name.filter(|it| SecretUse::check_name(it).is_ok());
+    Failure::usage("a secret's value cannot be an argument, because process lists and your shell's history show those; nothing was changed")
+        .next(format!("type or pipe the value into: prismctl secret set {}", name.unwrap_or("NAME")))
 }
 
 /// A pool's secrets are set before it is applied, so a missing pool is not an error.

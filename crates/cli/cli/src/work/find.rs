@@ -4,6 +4,7 @@ use futures::future::join_all;
 use prism_api::{ApiRequest, WorkType, routes};
 use prism_client::TargetName;
 use prism_types::Reason;
+use serde_json::Value;
 
 use super::item::WorkItem;
 use crate::exit::Failure;
@@ -75,25 +76,16 @@ impl<'a> WorkName<'a> {
                 ))),
             };
         }
-        let lookups = scope.kinds.iter().filter_map(|kind| {
-            let request = lookup(*kind, self.name)?;
-            Some(async move { (*kind, server.client().request(request).await) })
-        });
-        let (mut found, mut refusal) = (Vec::new(), None);
-        for (kind, result) in join_all(lookups).await {
-            match result {
-                Ok(view) => found.push(WorkItem::read(kind, &view)?),
-                Err(e) if matches!(e.reason(), Some(Reason::NotFound | Reason::Invalid)) => {}
-                // A token can be limited to some kinds.
-                Err(e) if e.reason() == Some(Reason::Forbidden) => refusal = Some(e),
-                Err(e) => return Err(e.into()),
-            }
-        }
-        match (best_matches(found, scope).as_slice(), refusal) {
-            ([only], _) => Ok(only.kind),
-            ([], refusal) => {
+        let matches = Matches::search(self.name, scope.kinds, server).await?;
+        let found = Vec::from_iter(matches.found.into_iter().map(|(item, _)| item));
+        match best_matches(found, scope).as_slice() {
+            [only] => Ok(only.kind),
+            [] => {
                 server.check_namespace().await;
-                let limit = refusal.map_or("", |_| " that this token may read");
+                let limit = match matches.is_incomplete {
+                    true => " that this token may read",
+                    false => "",
+                };
                 let kinds = alternatives(scope.kinds);
                 Err(
                     Failure::internal(format!("there is no {kinds} {:?}{limit}", self.name))
@@ -101,7 +93,7 @@ impl<'a> WorkName<'a> {
                         .next("prismctl ls"),
                 )
             }
-            (several, _) => {
+            several => {
                 let name = |it: &WorkItem| format!("{}/{} ({})", it.kind, self.name, it.status);
                 Err(ambiguous(self.name, several.iter().map(name)))
             }
@@ -143,6 +135,60 @@ impl<'a> WorkName<'a> {
     }
 }
 
+/// The work that has a name, each with the server's view of it.
+#[derive(Debug, Default)]
+pub(super) struct Matches {
+    pub(super) found: Vec<(WorkItem, Value)>,
+    /// Whether a lookup was forbidden. A token can be limited to some kinds.
+    pub(super) is_incomplete: bool,
+}
+
+impl Matches {
+    pub(super) async fn search(
+        name: &str,
+        kinds: &[WorkType],
+        server: &Server,
+    ) -> Result<Self, Failure> {
+        let lookups = kinds.iter().filter_map(|kind| {
+            let request = lookup(*kind, name)?;
+            Some(async move { (*kind, server.client().request(request).await) })
+        });
+        let mut matches = Self::default();
+        for (kind, result) in join_all(lookups).await {
+            if let Some(view) = matches.view_in(result.map_err(Failure::from))? {
+                matches.found.push((WorkItem::read(kind, &view)?, view));
+            }
+        }
+        Ok(matches)
+    }
+
+    /// Sends one more lookup, and returns its view if there is one.
+    pub(super) async fn look_up<R>(
+        &mut self,
+        request: ApiRequest<(), R>,
+        server: &Server,
+    ) -> Result<Option<Value>, Failure> {
+        self.view_in(
+            server
+                .client()
+                .request(request.untyped())
+                .await
+                .map_err(Failure::from),
+        )
+    }
+
+    fn view_in(&mut self, result: Result<Value, Failure>) -> Result<Option<Value>, Failure> {
+        match result.as_ref().err().and_then(Failure::reason) {
+            Some(Reason::NotFound | Reason::Invalid) => Ok(None),
+            Some(Reason::Forbidden) => {
+                self.is_incomplete = true;
+                Ok(None)
+            }
+            _ => result.map(Some),
+        }
+    }
+}
+
 /// The request that finds work of this kind. The one for jobs also finds sweeps.
 pub(super) fn lookup(kind: WorkType, name: &str) -> Option<ApiRequest> {
     let before = |separator| name.split(separator).next().unwrap_or(name);
@@ -161,14 +207,15 @@ pub(super) fn lookup(kind: WorkType, name: &str) -> Option<ApiRequest> {
 
 /// A schedule or pipeline can share its name with its jobs, and a build with the work that runs its
 /// image, so these count only if nothing else matches.
+pub(super) fn is_indirect(kind: WorkType) -> bool {
+    matches!(
+        kind,
+        WorkType::Schedule | WorkType::Pipeline | WorkType::Build
+    )
+}
+
 fn best_matches(mut found: Vec<WorkItem>, scope: SearchScope) -> Vec<WorkItem> {
-    let rank = |it: &WorkItem| {
-        let is_indirect = matches!(
-            it.kind,
-            WorkType::Schedule | WorkType::Pipeline | WorkType::Build
-        );
-        (is_indirect, scope.prefers_active && !it.active)
-    };
+    let rank = |it: &WorkItem| (is_indirect(it.kind), scope.prefers_active && !it.active);
     let best = found.iter().map(rank).min();
     found.retain(|it| Some(rank(it)) == best);
     found
@@ -182,7 +229,7 @@ fn alternatives(kinds: &[WorkType]) -> String {
     }
 }
 
-fn ambiguous(name: &str, candidates: impl Iterator<Item = String>) -> Failure {
+pub(super) fn ambiguous(name: &str, candidates: impl Iterator<Item = String>) -> Failure {
     let candidates = Vec::from_iter(candidates).join(", ");
     Failure::usage(format!("{name} is ambiguous; use one of: {candidates}"))
 }

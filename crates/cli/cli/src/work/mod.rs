@@ -6,6 +6,7 @@ mod find;
 mod item;
 mod logs;
 pub mod ls;
+pub mod manage;
 pub mod metered;
 mod wait;
 

@@ -13,10 +13,11 @@ use serde_json::{Value, json};
 
 use crate::attach_args::AttachArgs;
 use crate::exit::Failure;
+use crate::missing_script::named_files;
 use crate::model_args::ModelArgs;
 use crate::output::CliOutput;
 use crate::output::text::quoted;
-use crate::script_file::{Script, mentioned_files};
+use crate::script_file::Script;
 use crate::server::Server;
 use crate::verb::job::{command_field, files_field};
 use crate::verb::sandbox::variable;
@@ -252,7 +253,7 @@ impl ProgramFlags {
                 || provided.iter().any(|parent| path.starts_with(parent))
                 || missing_files::enclosing_venv(Path::new("."), file).is_some()
         };
-        let named = mentioned_files(&self.command)
+        let named = named_files(&self.command, Path::new("."))
             .into_iter()
             .filter(|file| !is_provided(file));
         self.files

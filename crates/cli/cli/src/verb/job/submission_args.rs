@@ -14,7 +14,7 @@ use crate::exit::Failure;
 use crate::input;
 use crate::missing_files::Origin;
 use crate::output::CliOutput;
-use crate::script_file::{Script, relative_to_cwd, warn_not_uploaded};
+use crate::script_file::{Script, relative_to_cwd};
 use crate::spec_file::{self, SpecText};
 use crate::verb::pipeline::PreparedPipeline;
 use crate::verb::sandbox::variable;
@@ -238,8 +238,8 @@ impl SubmissionArgs {
                 script.submission(&words, self.fields()?, out)?
             }
         };
-        if !submission.spec.has_project() {
-            warn_not_uploaded(&submission.spec, out);
+        for warning in crate::missing_script::command_line_warnings(&submission) {
+            out.note(&warning);
         }
         self.with_input(submission, runs_locally, out)
     }

@@ -484,14 +484,10 @@ fn resume_message(has_stdin: bool, run_dir: &RunDir) -> String {
     )
 }
 
-/// The command line after `run`.
+/// The command line after `run`. Other commands print it, and they do not know its secrets.
 fn run_arguments() -> String {
-    resume_command(
-        command_line()
-            .skip(1)
-            .skip_while(|word| word != "run")
-            .skip(1),
-    )
+    let words = command_line().skip(1).skip_while(|word| word != "run");
+    crate::hide_secrets(&resume_command(words.skip(1))).into_owned()
 }
 
 fn command_line() -> impl Iterator<Item = String> {

@@ -6,6 +6,7 @@ use clap::Args;
 use prism_types::Labels;
 
 use crate::exit::Failure;
+use crate::typed_secrets::HIDDEN;
 
 /// Environment variables for a sandbox or command.
 #[derive(Args, Debug)]
@@ -45,6 +46,9 @@ impl EnvArgs {
 
 /// Parses `NAME=VALUE`. A bare `NAME` takes its value from this process's environment.
 pub fn variable(text: &str) -> Result<(String, String), String> {
+    if text.ends_with(HIDDEN) {
+        return Err(format!("replace {HIDDEN} with the variable's value"));
+    }
     if text.contains('=') {
         return super::pair(text);
     }

@@ -98,7 +98,8 @@ impl ExecOptions {
     ) -> CliResult {
         let (stdin, tty) = (self.stdin || self.tty, self.tty);
         require_terminal(tty, out)?;
-        let stream = execs.stream(&self.into_body(false)?).await?;
+        let body = self.into_body(false)?;
+        let stream = execs.stream(&body).await?;
         if !stdin && crate::input::is_unread() {
             out.note("warning: standard input is not sent to the command: use -i to send it, or </dev/null for no input");
         }
@@ -112,7 +113,11 @@ impl ExecOptions {
             owns_command: true,
             hung_up: Default::default(),
         };
-        follow(stream, &forwarder, out).await
+        let exit = follow(stream, &forwarder, out).await?;
+        if let (ExecTarget::Sandbox(sandbox), Exit::Program(_)) = (target, exit) {
+            super::absent_script::note(sandbox, &body, server, out).await;
+        }
+        Ok(exit)
     }
 }
 

@@ -1,5 +1,6 @@
 //! `sandbox`: subcommand definitions and sandbox tables.
 
+mod absent_script;
 mod cp;
 mod create;
 mod env;

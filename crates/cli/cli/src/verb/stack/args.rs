@@ -10,6 +10,7 @@ use super::exec::StackExecArgs;
 use super::lifecycle::LifecycleArgs;
 use super::logs::StackLogsArgs;
 use super::one_off::StackRunArgs;
+use super::rollback::StackRollbackArgs;
 use crate::impact::DataLossArgs;
 use crate::listing::{ListArgs, WatchArgs};
 use crate::verb::workload::select::workload_name;
@@ -111,6 +112,8 @@ With service names, changes only those services and their dependencies.")]
         #[arg(long)]
         no_deps: bool,
     },
+    /// Return the services that the latest deploy changed to their previous revisions
+    Rollback(StackRollbackArgs),
     /// Stop and remove a stack's services, keeping its volumes
     Down {
         #[command(flatten)]
@@ -261,6 +264,7 @@ impl StackArgs {
                 | StackCommand::Stop(_)
                 | StackCommand::Start(_)
                 | StackCommand::Restart { .. }
+                | StackCommand::Rollback(_)
         )
     }
 
@@ -279,6 +283,7 @@ impl StackArgs {
         let time_limit = match &mut self.command {
             StackCommand::Up { wait, .. } | StackCommand::Down { wait, .. } => &mut wait.time_limit,
             StackCommand::Plan { time_limit, .. } => time_limit,
+            StackCommand::Rollback(args) => &mut args.wait.time_limit,
             StackCommand::Stop(services)
             | StackCommand::Start(services)
             | StackCommand::Restart { services, .. } => &mut services.time_limit,

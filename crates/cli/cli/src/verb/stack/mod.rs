@@ -16,6 +16,7 @@ mod one_off;
 mod origin;
 mod project;
 mod request;
+mod rollback;
 mod service_order;
 pub(super) mod show;
 #[cfg(test)]
@@ -99,6 +100,7 @@ async fn dispatch(args: StackArgs, server: Option<&Server>, out: &CliOutput) -> 
         StackCommand::Restart { services, no_deps } => {
             services.restart(outer, no_deps, server()?, out).await?;
         }
+        StackCommand::Rollback(args) => args.run(outer, server()?, out).await?,
         StackCommand::Down {
             stack,
             volumes,

@@ -51,6 +51,10 @@ pub(super) async fn prepare(
     let (origin, directory, project) =
         blocking(move || Ok((project.origin()?, directory::describe(&project), project))).await?;
     let name = stack_name(&project.compose.name).to_string();
+    if let Some(root) = project.directory.resolve(".")? {
+        let warnings = crate::missing_script::stack_warnings(&project.compose, &root);
+        warnings.iter().for_each(|it| out.note(it));
+    }
     let inputs = prism_stack::inputs(&project.compose);
     let builds = selected_builds(args, &project, &inputs)?;
     let secrets = read_secrets(&project, &inputs)?;

@@ -21,13 +21,13 @@ use crate::server::Server;
 pub struct ChangeArgs {
     /// Fail unless the workload is at this revision (3), or at this ETag from `get` or `plan` (3.7)
     #[arg(long, value_name = "REVISION")]
-    pub(super) if_match: Option<WorkloadTag>,
+    pub(crate) if_match: Option<WorkloadTag>,
     /// Return as soon as the server has accepted the change
     #[arg(short, long, conflicts_with = "time_limit")]
-    pub(super) detach: bool,
+    pub(crate) detach: bool,
     /// Stop waiting after this time and exit with status 124 [default: until a rollout ends; otherwise 5m without progress]
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
-    pub(super) time_limit: Option<Millis>,
+    pub(crate) time_limit: Option<Millis>,
 }
 
 impl ChangeArgs {
@@ -126,7 +126,7 @@ impl BulkArgs {
 
 /// A change that needs no workload file.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum WorkloadAction {
+pub(crate) enum WorkloadAction {
     Scale(u32, DataLossArgs),
     Stop,
     Start,
@@ -145,7 +145,7 @@ impl WorkloadAction {
         }
     }
 
-    pub(super) async fn run(
+    pub(crate) async fn run(
         self,
         name: &str,
         args: ChangeArgs,

@@ -375,3 +375,41 @@ async fn a_push_deploys_new_code_but_not_code_that_was_rolled_back() {
     assert_eq!(repeated["commit"], first);
     assert!(repeated["last_error"].is_string());
 }
+
+#[tokio::test]
+async fn a_detached_deploy_finishes_by_itself_and_hides_its_settings_from_viewers() {
+    let (client, repository) = (TestClient::admin().await, tempfile::tempdir().unwrap());
+    *client.server.node.data.has_trees.lock().unwrap() = true;
+    commit_version(repository.path(), "1");
+    let settings = json!({"command": "serve", "env": {"A": "1"}});
+    let body = json!({"git": {"url": repository.path()}, "settings": settings, "version": 0});
+    let path = format!("{APP}/deploy");
+    let start = || client.send(Request::post(&path, body.to_string()));
+    assert_eq!(start().await.status, 202);
+    let deploy = || client.json("apps/web/deploy");
+    let has_ended = |_| async move { deploy().await["status"] != "RUNNING" };
+    client.server.wait_until(has_ended).await;
+    let ended = deploy().await;
+    assert_eq!(ended["status"], "COMPLETED", "{ended}");
+    assert!(ended["build"].is_string() && ended["settings"] == settings);
+
+    let viewer = client.server.token(Role::Viewer).await;
+    let seen = client.server.send(Request::get(&path).token(&viewer)).await;
+    assert_eq!(seen.ok().json()["settings"], Value::Null);
+    assert_eq!(start().await.status, 409);
+}
+
+#[tokio::test]
+async fn a_secret_names_its_users_on_request() {
+    let client = TestClient::admin().await;
+    client.set_secret().await;
+    let body = json!({"release": release("web:1"), "settings": {"secrets": ["KEY"]}});
+    client.change_app(body).await;
+    let secret = &client.json("secrets?users=true").await["items"][0];
+    assert_eq!(
+        secret["users"],
+        json!(["workload web", "workload web-worker"])
+    );
+    assert_eq!(secret["in_use"], true);
+    assert_eq!(client.json("secrets/KEY").await["users"], Value::Null);
+}

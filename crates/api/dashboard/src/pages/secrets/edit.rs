@@ -19,6 +19,7 @@ use crate::{PageContext, PageError, PageResult, format};
 struct SecretForm {
     name: String,
     is_new: bool,
+    users: String,
     notes: Vec<String>,
     error: Option<PageError>,
     back: String,
@@ -30,6 +31,7 @@ impl SecretForm {
             format!("The value comes from {source} in Vault. Replacing it stops the refreshes.")
         });
         Self {
+            users: format::join(secret.users.iter().flatten()),
             name: secret.name.clone(),
             notes: Vec::from_iter(unlink),
             ..Self::default()

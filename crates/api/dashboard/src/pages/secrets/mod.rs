@@ -37,8 +37,8 @@ async fn list(cx: PageContext) -> PageResult {
 
 fn table(cx: &PageContext, page: Page<SecretView>) -> Table {
     let columns = vec![
-        Column::text("Name"),
-        Column::wide("Used by"),
+        Column::wide("Name"),
+        Column::wide("Used by").secondary(),
         Column::text("Namespace").secondary(),
         Column::number("Updated").secondary(),
         Column::number(""),

@@ -47,7 +47,7 @@ fn actions(cx: &PageContext, backup: &BackupView, namespace: &Name) -> [Cell; 2]
 
 pub(super) fn backups(cx: &PageContext, items: &[BackupView]) -> Table {
     let columns = vec![
-        Column::text("Volume"),
+        Column::wide("Volume"),
         Column::text("Age"),
         Column::number("Size").secondary(),
         Column::number("Files").secondary(),

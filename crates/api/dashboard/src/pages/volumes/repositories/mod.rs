@@ -83,12 +83,12 @@ fn cells(cx: &PageContext, repository: &RepositoryView, is_scheduled: bool) -> V
         Cell::text(name).note(if repository.is_default { "Default" } else { "" }),
         Cell::optional(repository.location.as_ref()),
         check.map_or_else(Cell::empty, |it| check_result(cx, it)),
+        Cell::action(start_check),
+        Cell::action(remove),
         match cx.can(Op::RepositoryPassphrase) {
             true => Cell::link("Change passphrase", url("passphrase")),
             false => Cell::default(),
         },
-        Cell::action(start_check),
-        Cell::action(remove),
     ]
 }
 

@@ -70,6 +70,7 @@ mod sandboxes;
 mod schedules;
 mod servers;
 mod services;
+mod short_output;
 mod shutdown;
 mod single_instance;
 mod slow_clients;

@@ -1,11 +1,17 @@
-//! Runs the `sh` blocks of the README and the manual: one script for each page, in its own home directory.
+//! Runs the commands of the README and the manual: one script for each page, in its own home directory.
 //!
-//! Pages run as an ordinary user, and with `--long` also as root. An indented `prismd dev` line starts a server in the
-//! background. A `yaml` block whose first line is `# NAME.yaml` is written to that file. `cargo run --` runs
-//! the `prismctl` that is already built. A page declares its tools in a line such as `<!-- needs: curl -->`.
+//! Pages run as an ordinary user, and with `--long` also as root. `cargo run --` runs the `prismctl` that is
+//! already built. A page declares its tools in a line such as `<!-- needs: curl -->`. The README and the
+//! tutorials also fail if they cause a warning.
+
+mod script;
+mod warnings;
 
 use std::fs;
+use std::net::TcpListener;
 use std::os::unix::fs::{PermissionsExt, chown, symlink};
+use std::path::Path;
+use std::process::Command;
 
 use anyhow::{Context, Result};
 
@@ -20,9 +26,11 @@ const PAGES: &[&str] = &["README.md", "docs/getting-started/", "docs/how-to/"];
 
 const FAKE_CARGO: &str = include_str!("readme/cargo.sh");
 
-/// The documented line that starts a server in another terminal, and its replacement in a script.
-const SERVER_LINE: &str = "    prismd dev";
-const START_SERVER: &str = include_str!("readme/start-server.sh");
+/// The pages that must run without a warning. How-to guides may show one on purpose.
+const QUIET_PAGES: &[&str] = &["README.md", "docs/getting-started/"];
+
+/// The port that pages publish. The test replaces it with a free one.
+const PAGE_PORT: &str = "8080";
 
 const PRELUDE: &str = include_str!("readme/prelude.sh");
 
@@ -30,7 +38,7 @@ const PRELUDE: &str = include_str!("readme/prelude.sh");
 pub fn run(session: &Session<'_>) -> Result<Outcome> {
     let mut documents = session.repo.texts(&[".md"])?;
     documents.retain(|page| {
-        PAGES.iter().any(|p| page.path.starts_with(p)) && page.text.contains("```sh\n")
+        PAGES.iter().any(|p| page.path.starts_with(p)) && script::has_commands(&page.text)
     });
     anyhow::ensure!(!documents.is_empty(), "no page has an `sh` block");
     let has_second_account = has_tools(RunAs::SecondAccount.needs())?;
@@ -62,7 +70,9 @@ fn run_page(
     uid: Option<u32>,
     view: &HostView,
 ) -> Result<Outcome> {
-    let text = blocks(&page.text).join("\n");
+    let port = TcpListener::bind("127.0.0.1:0")?.local_addr()?.port();
+    let text = script::blocks(&page.text).join("\n");
+    let text = text.replace(PAGE_PORT, &port.to_string());
     let stage = session.stage.clone();
     let home = session.home(uid)?;
     let (bin, work) = (home.join("bin"), home.join("work"));
@@ -76,66 +86,55 @@ fn run_page(
     fs::write(&script, format!("{PRELUDE}{text}"))?;
     chown(&script, uid, uid)?;
     let path = std::env::join_paths([bin, stage])?;
-    let mut command = command_as(uid, "bash");
-    command.arg("-x").arg(&script);
-    command.current_dir(&work).env("PATH", path);
-    set_home(&mut command, &home);
-    // Otherwise root would use /var/lib and find the state of an earlier run there.
-    command.env("XDG_STATE_HOME", home.join(".local/state"));
-    let ended = session.run(&mut view.confine(&command))?;
+    let bash = || {
+        let mut command = command_as(uid, "bash");
+        command.current_dir(&work).env("PATH", &path);
+        set_home(&mut command, &home);
+        // Otherwise root would use /var/lib and find the state of an earlier run there.
+        command.env("XDG_STATE_HOME", home.join(".local/state"));
+        command
+    };
+    let ended = session.run(&mut view.confine(bash().arg("-x").arg(&script)))?;
     session.timings.add_test(ended.elapsed, &page.path);
-    let mut outcome = Outcome::of_check(ended.ok, String::new());
-    if ended.ok {
-        outcome.counts.passed = 1;
+    let problem = if !ended.ok {
+        Some(ended.output)
+    } else if QUIET_PAGES.iter().any(|p| page.path.starts_with(p)) {
+        let doctor = view.confine(bash().args(["-c", "prismctl doctor -o json > doctor.json"]));
+        describe_warnings(session, &ended.output, &work, doctor)?
     } else {
+        None
+    };
+    let mut outcome = Outcome::of_check(problem.is_none(), String::new());
+    if let Some(problem) = problem {
         let account = if uid.is_some() { " (user)" } else { "" };
-        outcome.output = format!("FAILED {}{account}:\n{}\n", page.path, ended.output);
+        outcome.output = format!("FAILED {}{account}:\n{problem}\n", page.path);
         outcome.counts.failed = 1;
+    } else {
+        outcome.counts.passed = 1;
     }
     Ok(outcome)
 }
 
-fn blocks(markdown: &str) -> Vec<String> {
-    let mut blocks = Vec::new();
-    let mut open: Option<(bool, String)> = None;
-    for line in markdown.lines() {
-        match &mut open {
-            None if line == "```sh" => open = Some((true, String::new())),
-            None if line == "```yaml" => open = Some((false, String::new())),
-            None if line == SERVER_LINE => blocks.push(START_SERVER.to_owned()),
-            None => {}
-            Some(_) if line == "```" => blocks.extend(open.take().and_then(|(sh, text)| {
-                if sh {
-                    Some(text)
-                } else {
-                    write_file_command(&text)
-                }
-            })),
-            Some((_, text)) => {
-                text.push_str(line);
-                text.push('\n');
-            }
-        }
+/// Lists the warnings in a page's output and in its server's log, except those about this host's defects.
+fn describe_warnings(
+    session: &Session<'_>,
+    output: &str,
+    work: &Path,
+    mut doctor: Command,
+) -> Result<Option<String>> {
+    let log = work.join("prismd.log");
+    let log = match log.exists() {
+        true => fs::read_to_string(log)?,
+        false => String::new(),
+    };
+    let mut found = [warnings::find(output), warnings::find(&log)].concat();
+    if !found.is_empty() {
+        session.run(&mut doctor)?;
+        let report = serde_json::from_slice(&fs::read(work.join("doctor.json"))?);
+        let report = report.context("reading the report of `prismctl doctor`")?;
+        found.retain(|warning| !warnings::is_about_host(warning, &report));
     }
-    blocks
-}
-
-/// Converts a YAML block whose first line names a file into a command that writes that file.
-fn write_file_command(text: &str) -> Option<String> {
-    let name = text.lines().next()?.strip_prefix("# ")?;
-    let is_safe = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
-    (name.ends_with(".yaml") && name.chars().all(is_safe))
-        .then(|| format!("cat > {name} <<'END_OF_FILE'\n{text}END_OF_FILE\n"))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn sh_blocks_named_files_and_the_server_line_are_extracted() {
-        let text = "a\n```sh\none\n```\n```yaml\ntwo: 2\n```\n```yaml\n# f.yaml\nx: 1\n```\n    prismd dev\n```sh\nthree\n```\n";
-        let file = "cat > f.yaml <<'END_OF_FILE'\n# f.yaml\nx: 1\nEND_OF_FILE\n";
-        assert_eq!(blocks(text), ["one\n", file, START_SERVER, "three\n"]);
-    }
+    let advice =
+        "a correct run must not warn; remove the cause, or make it a note if it needs no action";
+    Ok((!found.is_empty()).then(|| format!("{}\n{advice}", found.join("\n"))))
 }

@@ -74,6 +74,8 @@ pub const TOOLS: &[Tool] = &[
     Tool::other("root", "run the tests as root").probe(r#"[ "$(id -u)" = 0 ]"#),
     Tool::other("namespaces", "allow user, mount and network namespaces").also("unshare nsenter").probe(NAMESPACES),
     Tool::other("tun", "let this account open /dev/net/tun").probe(r#"[ "$(id -u)" = 0 ] || true <> /dev/net/tun"#),
+    Tool::other("local_disk", "set TMPDIR to a directory on a local file system, such as a container's volume")
+        .probe(r#"case $(stat -f -c %T "${TMPDIR:-/tmp}") in overlay* | nfs* | fuse*) false ;; esac"#),
     Tool::installed("iproute2", "ip ss").also("bridge tc").includes(&["namespaces"])
         .probe("unshare --map-root-user --net sh -ec 'ip link add br0 type bridge; ip link add type veth'"),
     Tool::installed("iptables", "iptables").also("iptables* ip6tables*").includes(&["root", "iproute2"])

@@ -63,6 +63,15 @@ pub fn manage_verbs(noun: &str) -> &'static [&'static str] {
     }
 }
 
+/// Leaves the rarer flags to `--help`, so that `-h` fits on a screen.
+fn hide_if_rare(flag: clap::Arg) -> clap::Arg {
+    let is_rare = matches!(
+        flag.get_long(),
+        Some("detach" | "time-limit" | "accept-data-loss")
+    );
+    flag.hide_short_help(is_rare)
+}
+
 /// Adds the shared verbs to each kind's subcommand.
 pub fn add_shared_verbs(mut root: clap::Command) -> clap::Command {
     for kind in WorkType::ALL {
@@ -80,7 +89,7 @@ pub fn add_shared_verbs(mut root: clap::Command) -> clap::Command {
             .filter_map(|it| root.find_subcommand(it));
         // The text after the help is about other kinds.
         let verbs = verbs.map(|it| it.clone().display_order(999).after_help(None::<&str>));
-        let verbs = Vec::from_iter(verbs);
+        let verbs = Vec::from_iter(verbs.map(|it| it.mut_args(hide_if_rare)));
         root = root.mut_subcommand(noun, |noun| noun.subcommands(verbs));
     }
     root

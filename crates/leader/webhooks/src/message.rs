@@ -12,7 +12,7 @@ use prism_gateway::resources::{jobs, sandboxes, workloads};
 use prism_gateway::service::{App, now};
 use prism_http::{Destination, PostResponse};
 use prism_state::{State, WebhookRecord};
-use prism_types::{JobId, Name};
+use prism_types::{AgentId, Id, JobId, Name, PipelineId, ScheduleId};
 
 const SECRET_PREFIX: &str = "whsec_";
 
@@ -40,7 +40,7 @@ pub(crate) async fn destination(url: &str, allow_private: bool) -> io::Result<De
 }
 
 /// The id of the job or sandbox that an event is about.
-pub(crate) fn subject_of(event: &EventView) -> Option<prism_types::Id> {
+pub(crate) fn subject_of(event: &EventView) -> Option<Id> {
     event.subject.split('.').next()?.parse().ok()
 }
 
@@ -97,6 +97,14 @@ async fn post(app: &App, hook: &WebhookRecord, event: EventView) -> CallOutcome<
     response.map_err(CallFailure::later)
 }
 
+/// The name of an agent, pipeline or schedule. Messages have no view of these.
+fn other_name(state: &State, id: Id) -> Option<String> {
+    let agent = state.agents().agent(AgentId(id));
+    (agent.map(|it| it.name.to_string()))
+        .or_else(|| Some(state.pipeline_run(PipelineId(id))?.name.to_string()))
+        .or_else(|| Some(state.schedule(ScheduleId(id))?.name.to_string()))
+}
+
 /// Returns the message ID and body for an event.
 async fn compose(
     app: &App,
@@ -125,10 +133,22 @@ async fn compose(
         .map(|job| &job.name)
         .or_else(|| sandbox.as_ref()?.name.as_ref())
         .or(workload.as_ref().map(|workload| &workload.name));
+    let name = match name {
+        Some(name) => Some(name.to_string()),
+        None => {
+            app.control
+                .read(|s| other_name(s, subject_of(&event)?))
+                .await
+        }
+    };
     // Include the time, because sequence numbers are reused after a restore.
     let id = format!("msg_{}_{}_{}", hook.id, event.seq, event.at.0);
     // Chat services render this text as markup, so it must not contain task output.
-    let text = format!("{}: {}", name.unwrap_or(&event.subject), event.kind);
+    let text = format!(
+        "{}: {}",
+        name.as_ref().unwrap_or(&event.subject),
+        event.kind
+    );
     let body = serde_json::to_vec(&WebhookMessage {
         event,
         job,

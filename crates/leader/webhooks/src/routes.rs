@@ -18,14 +18,18 @@ const DEFAULT_EVENTS: [&str; 5] = [
     "sandbox.failed",
 ];
 /// The event families that belong to a namespace.
-const NAMESPACED_FAMILIES: [&str; 8] = [
+const NAMESPACED_FAMILIES: [&str; 12] = [
     "job",
     "task",
     "sweep",
+    "pipeline",
+    "schedule",
+    "agent",
     "sandbox",
     "workload",
     "instance",
     "secret",
+    "condition",
     "namespace",
 ];
 const READ_ONLY_FIELDS: &[&str] = &[

@@ -42,6 +42,17 @@ answers 403 webhooks/own -X PUT -d "{\"url\": \"$(< url)\"}""#,
 }
 
 #[test]
+fn a_webhook_receives_the_events_of_agents_and_pipelines() {
+    with_receiver(
+        r#"prismctl webhook set it $(< url) --event agent.created,pipeline.completed,condition
+echo '{pipeline: steps, stages: [{job: only, command: "true"}]}' > steps.yaml
+prismctl pipeline submit steps.yaml; soon grep 'steps: pipeline.completed' got
+prismctl agent run helper --detach --python none --rights '{}' --cpu 10m -- sleep 600
+soon grep 'helper: agent.created' got"#,
+    );
+}
+
+#[test]
 fn a_paused_webhook_sends_nothing_until_it_is_set_again() {
     with_receiver(
         r#"mkdir left; (cd left; exec $tools/bin/python $here/receiver.py) & soon test -s left/url

@@ -16,7 +16,7 @@ use crate::cluster_listener::{ClusterListener, unix_now};
 use crate::{Authority, MemberError, Membership, alpn};
 
 /// The error reported by a server that missed an entire CA rotation.
-const MISSED_ROTATION: &str = "no other node trusts this server: the root CA was rotated while it was offline or after its directory was copied. Run `prismctl peer rm NAME` on another server, then rejoin with an empty data directory. If this is the only server, run `prismctl backup` and restore into a new cluster";
+const MISSED_ROTATION: &str = "no other node trusts this server: the root CA was rotated while it was offline or after its directory was copied. Run `prismctl peer rm NAME` on another server, then rejoin with a new data directory, and keep the old one for its volumes. If this is the only server, run `prismctl backup` and restore into a new cluster";
 
 /// Polling interval during a CA rotation.
 pub(crate) const ROTATION_POLL_INTERVAL: Duration = Duration::from_millis(500);

@@ -13,7 +13,7 @@ use prism_types::{Fault, Name, Reason, Rejection};
 use prism_worker::WorkerError;
 
 /// Advice for a server that was removed from its cluster.
-pub const REJOIN_ADVICE: &str = "on a server of the cluster, run: prismctl server join-token --role server; then start this server with an empty data directory and --token-file FILE";
+pub const REJOIN_ADVICE: &str = "on a server of the cluster, run: prismctl server join-token --role server; then start this server with a new data directory and --token-file FILE. Keep the old directory, which holds its volumes";
 
 const JOIN_TOKEN_ADVICE: &str =
     "on a server, run: prismctl server join-token; then start this node with --token-file FILE";
@@ -282,7 +282,7 @@ impl NodeError {
             }
             Self::NoIdentity(_) => "restore identity.json from a copy",
             Self::StoreMissing(_) => {
-                "run `prismctl peer rm NAME` on another server, then rejoin with an empty data directory. If this is the only server, put the store back or restore a backup into a new directory"
+                "run `prismctl peer rm NAME` on another server, then rejoin with a new data directory, and keep the old one for its volumes. If this is the only server, put the store back or restore a backup into a new directory"
             }
             Self::Etcd(prism_etcd::OpenError::Foreign { .. }) | Self::ForeignState(_) => {
                 "use a data directory and prefix from the same cluster: --data-dir DIR --etcd-prefix /PREFIX/"

@@ -185,7 +185,7 @@ pub(crate) async fn announce_to_leader(
                 ));
             }
             Err(why @ MemberError::NotTrusted { .. }) => {
-                UNTRUSTED.raise(key.warning(format!("cannot ask an untrusted server for the leader: {why}; if the root CA was rotated while this server was offline, run prismctl peer rm on another server and rejoin with an empty data directory")));
+                UNTRUSTED.raise(key.warning(format!("cannot ask an untrusted server for the leader: {why}; if the root CA was rotated while this server was offline, run prismctl peer rm on another server and rejoin with a new data directory")));
             }
             Err(why) => {
                 tracing::debug!(%server, %why, "cannot get the leader's address from a server")

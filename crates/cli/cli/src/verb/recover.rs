@@ -142,7 +142,7 @@ fn format_survey(s: &RecoverySurvey, now: SystemTime) -> String {
     }
     text.push_str(
         "Keep the other servers stopped: a majority of them could form a separate cluster. One that reconnects\n\
-         to this server exits with an error, and must rejoin with an empty data directory and a new token.\n",
+         to this server exits with an error, and must rejoin with a new data directory and token.\n",
     );
     text
 }

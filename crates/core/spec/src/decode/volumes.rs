@@ -23,7 +23,7 @@ pub(super) const FIELDS: &[Field] = fields! {
     "volumes.at" in [Job, Sweep, Sandbox, Workload, Agent] { type: "path", default: "`name`, or the last component of `path`", schema: text() }
     /// Mounts the volume read-only. Not enforced for unsandboxed processes.
     "volumes.read_only" in [Job, Sweep, Sandbox, Workload, Agent] { type: "boolean", default: "`false`, or as the node offers it", schema: boolean() }
-    /// With `name`, creates a managed volume of this size, at least `1Mi`. It is deleted when its job completes or its owner is removed.
+    /// With `name`, creates a managed volume of this size, at least `1Mi`. It is deleted when its owner is removed, or when a job that is not a sweep completes.
     "volumes.size" in [Job, Sweep, Sandbox] { type: "size", default: "none", schema: string_or_number() }
     /// With `name`, creates a managed volume of this size, at least `1Mi`. Requires `keep: true`. All instances share the volume and run on its node.
     "volumes.size" in [Workload, Agent] { type: "size", default: "none", schema: string_or_number() }

@@ -199,7 +199,7 @@ pub(crate) fn join(d: &mut ChangeBuilder<'_>, join: &Join) -> Result<Reply, Reje
     }
     if d.state.servers.get(&join.node).is_some_and(|s| s.gone) {
         return Err(forbidden(format!(
-            "server {} was removed from this cluster; start it with an empty data directory to join as a new node",
+            "server {} was removed from this cluster; start it with a new data directory to join as a new node, and keep the old one for its volumes",
             join.node
         )));
     }

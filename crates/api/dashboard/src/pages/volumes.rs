@@ -76,7 +76,7 @@ async fn list(cx: PageContext) -> PageResult {
     let columns = vec![
         Column::text("Name"),
         Column::text("State"),
-        Column::text("Node"),
+        Column::text("Node").secondary(),
         Column::number("Used").secondary(),
         Column::number("Size").secondary(),
         Column::wide("Last backup"),

@@ -46,6 +46,7 @@ async fn every_address_has_the_base_path() {
         .next(Some("b".to_owned()));
     let html = render(&cx, Layout::new("x").live("jobs"), table).await;
     assert!(html.contains("data-feed=\"/prism/ui/live\""));
+    let html = html.replace("aria-keyshortcuts=\"/\"", "");
     assert_eq!(
         html.matches("=\"/").count(),
         html.matches("=\"/prism/").count()

@@ -26,10 +26,16 @@ pub(crate) struct FailurePanel {
     blocked: Option<String>,
     /// What runs now, if that is not the failed revision.
     aftermath: Option<String>,
-    /// The end of the log, or why there is none to show.
-    log: Result<String, String>,
+    log: Option<LogEnd>,
     log_url: Option<String>,
     pub(crate) rollback: Option<Action>,
+}
+
+enum LogEnd {
+    Lines(String),
+    Empty,
+    /// With the cause.
+    Unreadable(String),
 }
 
 impl HtmlSafe for FailurePanel {}
@@ -63,8 +69,8 @@ impl FailurePanel {
             blocked: view.blocked_note_for(|it| it.revision == revision),
             aftermath: aftermath.map(|verb| format!("Prism {verb} to revision {}.", view.revision)),
             log: match instance {
-                Some(instance) => log_end(cx, workload, instance).await,
-                None => Err(String::new()),
+                Some(instance) => Some(log_end(cx, workload, instance).await),
+                None => None,
             },
             log_url: instance.map(|id| instance_url(cx, view, "logs", id)),
             rollback: None,
@@ -79,11 +85,7 @@ fn has_failed(instance: &InstanceView) -> bool {
     ) || instance.health == Health::Unhealthy
 }
 
-async fn log_end(
-    cx: &PageContext,
-    workload: &ManagedWorkload,
-    instance: InstanceId,
-) -> Result<String, String> {
+async fn log_end(cx: &PageContext, workload: &ManagedWorkload, instance: InstanceId) -> LogEnd {
     let request = routes::WorkloadLogLines
         .at(workload.view.id.to_string())
         .query("instance", instance)
@@ -91,8 +93,8 @@ async fn log_end(
     let read = async { PageResult::Ok(read_body(request.open(cx).await?).await?) };
     let body = match tokio::time::timeout(LOG_TIMEOUT, Box::pin(read)).await {
         Ok(Ok(body)) => body,
-        Ok(Err(error)) => return Err(format!("The log cannot be read: {}", error.message)),
-        Err(_) => return Err("The log cannot be read: its node did not answer in time.".to_owned()),
+        Ok(Err(error)) => return LogEnd::Unreadable(error.message),
+        Err(_) => return LogEnd::Unreadable("its node did not answer in time".to_owned()),
     };
     let events = serde_json::Deserializer::from_slice(&body).into_iter::<LogEvent>();
     let lines = events
@@ -109,8 +111,8 @@ async fn log_end(
                 .map(|it| format!("[prism: {it}]")),
         });
     match Vec::from_iter(lines).join("\n") {
-        text if text.is_empty() => Err("The instance wrote no output.".to_owned()),
-        text => Ok(text),
+        text if text.is_empty() => LogEnd::Empty,
+        text => LogEnd::Lines(text),
     }
 }
 

@@ -55,7 +55,7 @@ const MECHANISMS: &[Mechanism] = &[
             // The name is known only after the write.
             "crates/cli/cli/src/input/large.rs",
             // A partial download is kept.
-            "crates/cli/cli/src/verb/job/files.rs",
+            "crates/cli/cli/src/verb/job/download.rs",
             "crates/cli/cli/src/verb/job/logs/all.rs",
         ],
     },

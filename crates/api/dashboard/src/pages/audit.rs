@@ -52,13 +52,13 @@ fn table(cx: &PageContext, events: &[EventView]) -> Table {
 
 /// A bare name can belong to several kinds and namespaces, so the link gives both.
 fn history_url(cx: &PageContext, event: &EventView) -> String {
-    let is_name = event.subject.parse::<prism_types::Id>().is_err();
-    let subject = event
-        .resource
-        .as_ref()
-        .filter(|_| is_name)
-        .unwrap_or(&event.subject);
     let namespace = event.namespace.as_ref().map_or("", |name| name.as_str());
+    let subject = match event.resource.as_deref() {
+        _ if event.subject.parse::<prism_types::Id>().is_ok() => event.subject.as_str(),
+        Some(resource) => resource,
+        None if event.subject == namespace => "",
+        None => event.subject.as_str(),
+    };
     cx.url_with(
         "/ui/events",
         &[("subject", subject), ("namespace", namespace)],

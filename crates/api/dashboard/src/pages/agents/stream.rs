@@ -61,13 +61,18 @@ pub(super) async fn show(cx: PageContext) -> PageResult {
         .query("namespace", &agent.namespace)
         .query("partial", true)
         .forward(&cx, &["step"]);
-    let response = request.open(&cx).await?;
-    let header = response.headers().get(STREAM_STATE_HEADER);
-    let state = header
-        .and_then(|value| StreamState::from_header(value.as_bytes()))
-        .unwrap_or(StreamState::Unknown);
-    let text = read_body(response).await?;
-    let page = StreamPage::new(state, &String::from_utf8_lossy(&text));
+    let (state, text) = match request.open(&cx).await {
+        Ok(response) => {
+            let header = response.headers().get(STREAM_STATE_HEADER);
+            let state = header.and_then(|value| StreamState::from_header(value.as_bytes()));
+            let text = String::from_utf8_lossy(&read_body(response).await?).into_owned();
+            (state.unwrap_or(StreamState::Unknown), text)
+        }
+        // A step of an earlier turn has left the journal, and may never have streamed.
+        Err(error) if error.status.as_u16() == 404 => (StreamState::Unknown, String::new()),
+        Err(error) => return Err(error),
+    };
+    let page = StreamPage::new(state, &text);
     let topics = if state == StreamState::Completed {
         ""
     } else {

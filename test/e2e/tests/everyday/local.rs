@@ -240,15 +240,47 @@ fn volume_flags_resolve_against_the_working_directory() {
     assert_eq!(fit.expect("a file"), "slope\n");
 }
 
-/// The output exceeds the log size limit.
+/// The output exceeds the log size limit. The task waits for each part to be read, because a reader
+/// that falls a whole log behind loses output, and exits with 3.
 #[test]
 #[long]
 fn long_output_is_complete_with_retries_enabled() {
+    const PART: usize = 300_000;
     let env = TestEnv::new();
-    let file = env.write("export.sh", "seq 3000000\n");
-    let printed = env.ctl(&["run", "--retries", "2", &file]).expect(0).stdout;
-    assert_eq!(printed.lines().count(), 3_000_000);
-    assert!(printed.starts_with("1\n2\n") && printed.ends_with("\n3000000\n"));
+    env.write("read/0", "");
+    let script = format!(
+        "for last in $(seq 0 {PART} {}); do
+           until test -e read/$last; do sleep 0.05; done; seq $((last + 1)) $((last + {PART}))
+         done",
+        9 * PART
+    );
+    let file = env.write("export.sh", script);
+    let mut run = env.command("prismctl");
+    run.args([
+        "run",
+        "--retries",
+        "2",
+        "--timeout",
+        "5m",
+        "--volume",
+        "read",
+        &file,
+    ]);
+    let mut run = run
+        .stdout(std::process::Stdio::piped())
+        .spawn()
+        .expect("it starts");
+    let stdout = std::io::BufReader::new(run.stdout.take().expect("stdout is piped"));
+    let mut count = 0;
+    for line in std::io::BufRead::lines(stdout) {
+        count += 1;
+        assert_eq!(line.expect("it is text"), count.to_string());
+        if count % PART == 0 {
+            env.write(&format!("read/{count}"), "");
+        }
+    }
+    assert!(run.wait().expect("it ends").success());
+    assert_eq!(count, 10 * PART);
 }
 
 #[test]

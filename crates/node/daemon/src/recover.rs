@@ -159,7 +159,7 @@ fn inspect(
         number,
         voter: own.voter,
         last_index: offline_store.last(),
-        term: offline_store.term(),
+        term: offline_store.last_term(),
         committed: offline_store.committed(),
         written: offline_store.last_modified(),
         jobs: usize::try_from(state.job_count()).unwrap_or(usize::MAX),

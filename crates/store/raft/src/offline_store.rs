@@ -163,6 +163,11 @@ impl OfflineStore {
         self.vote.leader_id.term.max(self.last.leader_id.term)
     }
 
+    /// The term of the last entry in the local log. Logs compare by this first, and then by length.
+    pub fn last_term(&self) -> u64 {
+        self.last.leader_id.term
+    }
+
     /// Index of the last entry in the local log.
     pub fn last(&self) -> u64 {
         self.last.index

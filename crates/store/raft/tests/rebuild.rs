@@ -169,6 +169,37 @@ async fn an_emptied_server_votes_only_for_a_log_as_new_as_its_old_one() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_vote_in_a_later_term_does_not_make_a_log_look_newer() {
+    let (servers, _, _) = filled_cluster(3).await;
+    for server in 1..=3 {
+        servers.stop(server).await;
+    }
+    let dir = dir_of(&servers, 3);
+    let stopped = open_offline(&dir, 3).await.unwrap();
+    let (term, last_term) = (stopped.term() + 10, stopped.last_term());
+    stopped.close().await;
+    let leader_id = LeaderId { term, node_id: 2 };
+    let request = Candidacy {
+        vote: Vote::new(term + 1, 2),
+        last_log_id: Some(LogId {
+            leader_id,
+            index: 0,
+        }),
+        is_transfer: true,
+    };
+    servers
+        .start(3)
+        .await
+        .answer(RaftRequest::Vote(request))
+        .await;
+    servers.stop(3).await;
+    let stopped = open_offline(&dir, 3).await.unwrap();
+    assert!(stopped.term() > term);
+    assert_eq!(stopped.last_term(), last_term);
+    stopped.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_emptied_founder_neither_starts_a_cluster_nor_recovers_one() {
     let (servers, _, _) = filled_cluster(3).await;
     servers.stop(2).await;

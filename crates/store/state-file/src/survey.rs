@@ -33,7 +33,7 @@ pub struct RecoverySurvey {
     pub voter: bool,
     /// The index of the last log entry.
     pub last_index: u64,
-    /// The latest Raft term that the server has seen.
+    /// The Raft term of that entry.
     pub term: u64,
     /// The index of the last entry known to be committed.
     pub committed: u64,

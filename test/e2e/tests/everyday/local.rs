@@ -240,47 +240,33 @@ fn volume_flags_resolve_against_the_working_directory() {
     assert_eq!(fit.expect("a file"), "slope\n");
 }
 
-/// The output exceeds the log size limit. The task waits for each part to be read, because a reader
-/// that falls a whole log behind loses output, and exits with 3.
+/// The output exceeds the log size limit. The task waits until `run` has buffered each part, because
+/// a reader that falls a whole log behind loses output, and exits with 3.
 #[test]
 #[long]
 fn long_output_is_complete_with_retries_enabled() {
-    const PART: usize = 300_000;
+    const PART: u64 = 2_000_000;
     let env = TestEnv::new();
     env.write("read/0", "");
-    let script = format!(
-        "for last in $(seq 0 {PART} {}); do
-           until test -e read/$last; do sleep 0.05; done; seq $((last + 1)) $((last + {PART}))
-         done",
-        9 * PART
-    );
+    let script = "for part in $(seq 0 9); do
+        until test -e read/$part; do sleep 0.05; done; yes $part | head -n 1000000
+    done";
     let file = env.write("export.sh", script);
     let mut run = env.command("prismctl");
-    run.args([
-        "run",
-        "--retries",
-        "2",
-        "--timeout",
-        "5m",
-        "--volume",
-        "read",
-        &file,
-    ]);
-    let mut run = run
-        .stdout(std::process::Stdio::piped())
-        .spawn()
-        .expect("it starts");
-    let stdout = std::io::BufReader::new(run.stdout.take().expect("stdout is piped"));
-    let mut count = 0;
-    for line in std::io::BufRead::lines(stdout) {
-        count += 1;
-        assert_eq!(line.expect("it is text"), count.to_string());
-        if count % PART == 0 {
-            env.write(&format!("read/{count}"), "");
-        }
+    run.args(["run", "--retries", "2", "--volume", "read", &file]);
+    let run = env.launch(run);
+    for part in 1..10 {
+        prism_e2e::until("the part is buffered", || {
+            let open = std::fs::read_dir(format!("/proc/{}/fd", run.pid())).ok()?;
+            let mut files = open.filter_map(|it| std::fs::metadata(it.ok()?.path()).ok());
+            let is_unnamed = |it: &_| std::os::unix::fs::MetadataExt::nlink(it) == 0;
+            files.find(|it| is_unnamed(it) && it.len() == part * PART)
+        });
+        env.write(&format!("read/{part}"), "");
     }
-    assert!(run.wait().expect("it ends").success());
-    assert_eq!(count, 10 * PART);
+    let printed = run.wait(prism_e2e::TIMEOUT).expect(0).stdout;
+    let expected = String::from_iter((0..10).map(|part| format!("{part}\n").repeat(1_000_000)));
+    assert!(printed == expected, "{} bytes were printed", printed.len());
 }
 
 #[test]

@@ -70,7 +70,7 @@ pub(super) struct SettingArgs {
     /// Port on the nodes; 0 allocates one [default: 0 for a server on loopback, otherwise 0.0.0.0:0]
     #[arg(long, value_name = "[ADDRESS:]PORT", value_parser = node_address)]
     pub(super) publish: Option<String>,
-    /// Serve this host name instead of a port; https://HOST also gets a certificate; repeat it to list all names
+    /// Serve this host name instead of a port; https://HOST serves HTTPS, with a trusted certificate if ACME is on; repeat it to list all names
     #[arg(long, value_name = "HOST")]
     pub(super) route: Vec<String>,
     /// Admit only visitors with at least this role in the namespace; `off` makes the routes public [default without a value: viewer]

@@ -3,8 +3,9 @@
 import assert from "node:assert/strict";
 
 import { browserTest, server } from "../support/fixture.js";
-import { commit } from "../support/git.js";
+import { commit, serveGit } from "../support/git.js";
 import { loadBusybox } from "../support/image.js";
+import { resources } from "../support/server.js";
 
 /** Succeeds if a job receives this text, in printf's notation, from the secret `pem`. */
 async function assertSecret(text) {
@@ -83,6 +84,39 @@ browserTest("a failed deploy shows its log and can be edited, and no deploy repl
   await server.api("/workloads/faulty", undefined, "DELETE");
 });
 
+browserTest("an app is redeployed at its latest commit, and a missing access token is asked for", async (tab) => {
+  await loadBusybox(server, "tools");
+  const repository = `${server.directory}/git/memo`;
+  const Dockerfile = 'FROM tools\nCOPY version /\nCMD ["/busybox", "sleep", "600"]\n';
+  const settings = { resources, port: "none", replicas: 0 };
+  commit(repository, { Dockerfile, version: "1" });
+  using git = await serveGit(`${server.directory}/git`, "hunter4");
+  await server.api("/apps/memo", { git: { url: `${git.url.replace("//", "//git:hunter4@")}/memo` }, settings }, "PUT");
+  await server.api("/secrets/app.memo.git.request", undefined, "DELETE");
+
+  const second = commit(repository, { version: "2" });
+  await tab.open("/ui/workloads/memo");
+  await tab.inspect("app-from-git");
+  await tab.confirm("Redeploy");
+  await tab.see("[role=alert]", "enter an access token");
+  await tab.inspect("redeploy-token");
+  await tab.fill("Access token", "hunter4");
+  await tab.button("Redeploy").click();
+  await tab.see("#summary", second);
+
+  commit(repository, { Dockerfile: "FROM tools\nCOPY absent /\n" });
+  await tab.confirm("Redeploy");
+  await tab.seeState("Failed");
+  await tab.inspect("redeploy-failed");
+  await tab.follow("Back to the app");
+  await tab.follow("See why");
+  await tab.follow("Try again");
+  const third = commit(repository, { Dockerfile, version: "3" });
+  await tab.button("Redeploy").click();
+  await tab.see("#summary", third);
+  await server.api("/workloads/memo", undefined, "DELETE");
+});
+
 browserTest("a volume's backup schedule is set, changed and removed", async (tab) => {
   const repositories = await server.api("/repositories");
   if (repositories.items.length === 0) await server.api("/repositories/main", { location: `${server.directory}/backups`, passphrase: "a long hunter passphrase" }, "PUT");
@@ -97,9 +131,13 @@ browserTest("a volume's backup schedule is set, changed and removed", async (tab
   await tab.inspect("backup-schedules");
   await tab.follow("Change", tab.row("ledger"));
   await tab.inspect("backup-schedule");
+  await server.api("/volumes/ledger/backup-schedule", { cron: "0 3 * * *", keep: 50 }, "PUT");
+  tab.expectError(/status of 409/);
+  await tab.press("Save schedule");
+  await tab.see("[role=alert]", "nothing was saved");
   await tab.fill("Weekly", "9");
   await tab.press("Save schedule");
-  await tab.see(".facts", /0 3 \* \* \*.*9 weekly/s);
+  await tab.see(".facts", /0 3 \* \* \*.*50 newest.*9 weekly/s);
   await tab.follow("Change schedule");
   await tab.confirm("Remove schedule");
   await tab.see(".facts", "Not scheduled");

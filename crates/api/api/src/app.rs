@@ -102,8 +102,14 @@ wire! {
         pub settings: Option<Value>,
         /// The app's latest build, if one has started since the request.
         pub build: Option<prism_types::Id>,
+        /// Whether the app existed before the request.
+        pub redeploy: bool,
         /// Why the deploy failed.
         pub message: Option<String>,
+        /// Whether Git failed to fetch the repository, as it does without a valid access token.
+        pub fetch_failed: bool,
+        /// The effects on stored data, if the deploy was refused for lack of `accept_data_loss`.
+        pub data_impact: Vec<crate::DataImpactView>,
         /// Consequences that the caller may not expect.
         pub warnings: Vec<String>,
         /// Time of the request.

@@ -47,6 +47,10 @@ impl PageError {
         Self::new(StatusCode::FORBIDDEN, message.to_string())
     }
 
+    pub(crate) fn conflict(message: impl ToString) -> Self {
+        Self::new(StatusCode::CONFLICT, message.to_string())
+    }
+
     pub(crate) fn not_found(message: impl ToString) -> Self {
         Self::new(StatusCode::NOT_FOUND, message.to_string())
     }

@@ -2,7 +2,7 @@
 
 use prism_api::GitRepository;
 use prism_gateway::service::{ApiError, ApiResult};
-use prism_project_source::{GitCheckout, GitRequest, GitUrl};
+use prism_project_source::{FailureKind, GitCheckout, GitRequest, GitUrl};
 use prism_spec::GitSource;
 use prism_state::missing_right;
 use prism_types::{Right, Rights};
@@ -10,6 +10,9 @@ use prism_types::{Right, Rights};
 use crate::StackService;
 use crate::background::LoadTask;
 use crate::error::checkout_error;
+
+/// The detail of an error that Git reported while fetching.
+pub(crate) const FETCH_FAILED: &str = "fetch_failed";
 
 /// Checks the caller's right to a checkout, and returns the repository's URL and ref.
 pub(crate) fn locate(
@@ -50,7 +53,10 @@ pub(crate) fn fetch<B: Clone>(
     request.limits.cancel = task.cancel.clone();
     let checkout =
         prism_project_source::fetch(&request, &task.app.state::<StackService>().checkout_dir)
-            .map_err(checkout_error)?;
+            .map_err(|error| match error.kind {
+                FailureKind::Failed => checkout_error(error).detail(FETCH_FAILED, true),
+                _ => checkout_error(error),
+            })?;
     let source = GitSource {
         url: request.url.to_string(),
         reference: request.reference,

@@ -28,7 +28,7 @@ declare_routes! {
     AppGet() -> AppView = get(ONE, Noun::Workloads)
         .query(&[WITHIN]);
 
-    /// Start deploying an app from Git, without waiting for the checkout and the build
+    /// Start deploying an app from Git, without waiting for the checkout and the build. Without `git`, it deploys the latest commit of the app's repository with the stored credentials
     AppDeployStart(AppBody) -> AppDeployView = post(DEPLOY, Noun::Workloads)
         .query(&[FIT, WITHIN, ACCEPT_DATA_LOSS])
         .replay(Replay::Cached)

@@ -399,6 +399,105 @@ async fn a_detached_deploy_finishes_by_itself_and_hides_its_settings_from_viewer
     assert_eq!(start().await.status, 409);
 }
 
+async fn redeploy(client: &TestClient) -> Value {
+    let started = client
+        .send(Request::post(&format!("{APP}/deploy"), "{}"))
+        .await;
+    assert_eq!(started.status, 202, "{}", started.text());
+    let has_ended = |_| async { client.json("apps/web/deploy").await["status"] != "RUNNING" };
+    client.server.wait_until(has_ended).await;
+    client.json("apps/web/deploy").await
+}
+
+/// An app with `A=1` from a new repository.
+async fn app_from_git() -> (TestClient, tempfile::TempDir) {
+    let (client, repository) = (TestClient::admin().await, tempfile::tempdir().unwrap());
+    *client.server.node.data.has_trees.lock().unwrap() = true;
+    commit_version(repository.path(), "1");
+    let body = json!({"git": {"url": repository.path()}, "settings": {"env": {"A": "1"}}});
+    client.put_app(body).await.ok();
+    (client, repository)
+}
+
+#[tokio::test]
+async fn a_redeploy_takes_the_latest_commit_and_keeps_later_edits() {
+    let (client, repository) = app_from_git().await;
+    let edit = json!({"settings": {"env": {"A": "2"}}});
+    let before = client.put_app(edit).await.ok().json()["app"].clone();
+    commit_version(repository.path(), "2");
+    let ended = redeploy(&client).await;
+    assert!(
+        ended["status"] == "COMPLETED" && ended["redeploy"] == true,
+        "{ended}"
+    );
+    let after = client.json("apps/web").await;
+    assert_ne!(after["commit"], before["commit"]);
+    assert_eq!(after["settings"], before["settings"]);
+}
+
+#[tokio::test]
+async fn a_redeploy_reports_a_failed_fetch() {
+    let (client, repository) = app_from_git().await;
+    std::fs::remove_dir_all(repository.path().join(".git")).unwrap();
+    let ended = redeploy(&client).await;
+    assert!(
+        ended["status"] == "FAILED" && ended["fetch_failed"] == true,
+        "{ended}"
+    );
+}
+
+#[tokio::test]
+async fn a_redeploy_needs_an_app_from_git_and_the_right_to_fetch() {
+    let (mut client, _repository) = app_from_git().await;
+    let start = || Request::post(&format!("{APP}/deploy"), "{}");
+    let submitter = client.server.token_allowing(&["publish"]).await;
+    let admin = std::mem::replace(&mut client.token, submitter);
+    client.send(start()).await.error(403);
+    client.token = admin;
+    client
+        .put_app(json!({"release": {"image": "web:1"}}))
+        .await
+        .ok();
+    client.send(start()).await.error(409);
+}
+
+#[tokio::test]
+async fn a_recreated_namespace_does_not_see_the_deploys_of_its_predecessor() {
+    let (client, empty) = (TestClient::admin().await, tempfile::tempdir().unwrap());
+    client.server.namespace("lab").await;
+    let path = format!("{APP}/deploy?namespace=lab");
+    let body = json!({"git": {"url": empty.path()}, "settings": {"env": {"A": "1"}}});
+    let started = client.send(Request::post(&path, body.to_string())).await;
+    assert_eq!(started.status, 202);
+    let deploy = || client.json("apps/web/deploy?namespace=lab");
+    let has_failed = |_| async move { deploy().await["status"] == "FAILED" };
+    client.server.wait_until(has_failed).await;
+    let delete = Request::new("DELETE", "/api/v1/namespaces/lab");
+    client.send(delete).await.ok();
+    client.server.namespace("lab").await;
+    client.send(Request::get(&path)).await.error(404);
+}
+
+#[tokio::test]
+async fn a_secret_names_only_users_that_the_token_may_list() {
+    let client = TestClient::admin().await;
+    client.set_secret().await;
+    let schedule = json!({"cron": "@yearly"});
+    let spec = json!({"job": "report", "command": ["x"], "secrets": ["KEY"], "schedule": schedule});
+    let apply = Request::put("/api/v1/schedules/report", spec.to_string());
+    client.send(apply).await.ok();
+    let users = client.json("secrets/KEY?users=true").await["users"].take();
+    assert_eq!(users, json!(["schedule report"]));
+    let scope = prism_types::Scope {
+        nouns: Some([prism_types::Noun::Secrets, prism_types::Noun::Workloads].into()),
+        ..prism_types::Scope::default()
+    };
+    let (_, token) = client.server.scoped_token(Role::Submitter, scope).await;
+    let request = Request::get("/api/v1/secrets/KEY?users=true").token(&token);
+    let seen = client.server.send(request).await.ok().json();
+    assert_eq!(seen["users"], json!([]));
+}
+
 #[tokio::test]
 async fn a_secret_names_its_users_on_request() {
     let client = TestClient::admin().await;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::http::Response;
 use parking_lot::Mutex;
-use prism_api::{AppApplied, AppBody, AppDeployView, OperationStatus};
+use prism_api::{AppApplied, AppBody, AppDeployView, GitRepository, OperationStatus};
 use prism_app::BuildSettings;
 use prism_gateway::resources::stacks::StackKey;
 use prism_gateway::resources::workloads;
@@ -19,6 +19,8 @@ use tokio::time::{Instant, sleep};
 
 use super::{apply, edit};
 use crate::error::internal;
+use crate::push::GitTarget;
+use crate::secrets::SavedRequest;
 use crate::{background, git};
 
 const DEPLOYS_MAX: usize = 256;
@@ -66,6 +68,10 @@ impl DetachedDeploys {
             }
             Err(error) => {
                 view.status = OperationStatus::Failed;
+                view.fetch_failed = error.details.contains_key(git::FETCH_FAILED);
+                let impact = error.details.get("data_impact").cloned();
+                let impact = impact.and_then(|it| serde_json::from_value(it).ok());
+                view.data_impact = impact.unwrap_or_default();
                 view.message = Some(error.rejection.message);
             }
         }
@@ -73,18 +79,21 @@ impl DetachedDeploys {
 }
 
 pub(crate) async fn start(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
-    let (key, body) = (
+    let (key, mut body) = (
         super::key_of(app, request).await?,
         apply::read_body(request)?,
     );
+    if body.git.is_none() && body.release.is_none() {
+        use_stored_repository(app, &key, &mut body).await?;
+    }
     let Some(repository) = &body.git else {
         return Err(ApiError::invalid("git: expected a repository").detail("field", "git"));
     };
     let check = |s: &State| {
         let located = git::locate(background::rights_of(s, request, &key), repository)?;
-        edit::current(s, &key, &body).map(|_| located)
+        edit::current(s, &key, &body).map(|record| (located, !record.workloads.is_empty()))
     };
-    let (url, reference) = app.control.read(check).await?;
+    let ((url, reference), redeploy) = app.control.read(check).await?;
     let view = AppDeployView {
         name: key.name.to_string(),
         namespace: key.namespace.to_string(),
@@ -93,7 +102,10 @@ pub(crate) async fn start(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Res
         reference,
         settings: body.settings.clone(),
         build: None,
+        redeploy,
         message: None,
+        fetch_failed: false,
+        data_impact: Vec::new(),
         warnings: Vec::new(),
         created: app.control.now(),
     };
@@ -104,6 +116,26 @@ pub(crate) async fn start(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Res
         own.state::<DetachedDeploys>().finish(&key, result);
     }));
     response::json(&view)
+}
+
+/// Takes only the repository from the last deploy, because its settings would undo later edits.
+async fn use_stored_repository(app: &App, key: &StackKey, body: &mut AppBody) -> ApiResult<()> {
+    let target = GitTarget::App(key.clone());
+    let read = |s: &State| ApiResult::Ok((super::find(s, key)?.version, target.source(s)?));
+    let (version, source) = app.control.read(read).await?;
+    // A redeploy must neither bring back a deleted app nor return it to an earlier repository.
+    body.version.get_or_insert(version);
+    body.git = match SavedRequest::<AppBody>::read(app, &target).await {
+        Ok(saved) => saved.body.git,
+        // The secret is lost, but a public repository needs no credentials.
+        Err(error) if error.rejection.reason == Reason::WrongState => Some(GitRepository {
+            url: source.url,
+            reference: source.reference,
+            ..GitRepository::default()
+        }),
+        Err(error) => return Err(error),
+    };
+    Ok(())
 }
 
 /// A copy without the body and the idempotency key, which belong to the request that was answered.
@@ -137,6 +169,10 @@ async fn deploy(
 pub(crate) async fn get(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let key = super::key_of(app, request).await?;
     let found = app.state::<DetachedDeploys>().0.lock().get(&key).cloned();
+    // The settings of a deleted namespace's deploy must not reach a later namespace of that name.
+    let since = |s: &State| s.namespace(&key.namespace).map(|it| it.created);
+    let since = app.control.read(since).await;
+    let found = found.filter(|it| since.is_some_and(|since| it.created >= since));
     let mut view = found.ok_or_else(|| {
         ApiError::not_found(format!(
             "the leader knows no recent deploy of app {}; a restart of the leader stops a deploy in progress",

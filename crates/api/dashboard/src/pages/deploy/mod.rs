@@ -1,6 +1,7 @@
-//! The form that deploys a new app from Git.
+//! The form that deploys a new app from Git, and the pages that follow and repeat a deploy.
 
 mod progress;
+pub(super) mod redeploy;
 mod request;
 #[cfg(test)]
 mod tests;
@@ -11,11 +12,12 @@ use askama::Template;
 use axum::Router;
 use axum::http::StatusCode;
 use axum::routing::get;
-use prism_api::{AppDeployView, Op, OperationStatus, routes};
+use prism_api::{AppBody, AppDeployView, Op, OperationStatus, routes};
 use prism_types::{Name, Right, Verb};
 
 use self::request::DeployRequest;
 use crate::api::PageRequest;
+use crate::pages::impact::ACCEPT;
 use crate::ui::Layout;
 use crate::{FormData, PageContext, PageError, PageResult};
 
@@ -28,6 +30,10 @@ pub(crate) fn routes() -> Router {
     Router::new()
         .route(FORM, get(show_form).post(submit))
         .route("/ui/deploy/{name}", get(progress::show))
+        .route(
+            "/ui/deploy/{name}/again",
+            get(redeploy::show).post(redeploy::submit),
+        )
 }
 
 /// Whether the user may create an app from Git in the selected namespace.
@@ -110,11 +116,7 @@ async fn submit(cx: PageContext, form: FormData) -> PageResult {
 async fn start(cx: &PageContext, form: &FormData) -> PageResult<AppDeployView> {
     let DeployRequest { name, body } = DeployRequest::of(form)?;
     require_new(cx, &name).await?;
-    let request = routes::AppDeployStart.at(name.as_str()).query("fit", true);
-    let request = request.query("namespace", cx.submission_namespace());
-    request.json(&body).open(cx).await?;
-    let is_checking_out = |it: &AppDeployView| it.build.is_none();
-    let deploy = progress::wait(cx, name.as_str(), CHECKOUT_WAIT, is_checking_out).await?;
+    let deploy = check_out(cx, name.as_str(), &body, false).await?;
     match (deploy.status, deploy.build) {
         (OperationStatus::Failed, None) => {
             Err(PageError::invalid(deploy.message.unwrap_or_default()))
@@ -123,19 +125,33 @@ async fn start(cx: &PageContext, form: &FormData) -> PageResult<AppDeployView> {
     }
 }
 
-/// The request's version also guards against an app that appears later. It would pass for one that
-/// an earlier release deployed.
+/// Starts a deploy, and waits a short time for its build to begin.
+async fn check_out(
+    cx: &PageContext,
+    name: &str,
+    body: &AppBody,
+    accepts_loss: bool,
+) -> PageResult<AppDeployView> {
+    let request = routes::AppDeployStart.at(name).query("fit", true);
+    let request = request.query("namespace", cx.submission_namespace());
+    request
+        .query(ACCEPT, accepts_loss)
+        .json(body)
+        .open(cx)
+        .await?;
+    progress::wait(cx, name, CHECKOUT_WAIT, |it| it.build.is_none()).await
+}
+
+/// The request's `version: 0` refuses an app that appears later. This check is still needed, because
+/// an app that an older Prism deployed has that version too.
 async fn require_new(cx: &PageContext, name: &Name) -> PageResult<()> {
     let request = routes::AppGet.at(name.as_str());
     let request = request.query("namespace", cx.submission_namespace());
     match request.call(cx).await {
         Err(error) if error.status == StatusCode::NOT_FOUND => Ok(()),
         Err(error) if error.status != StatusCode::CONFLICT => Err(error),
-        _ => Err(PageError {
-            status: StatusCode::CONFLICT,
-            ..PageError::invalid(format!(
-                "a workload named {name} already exists; choose another name, or edit it on its page"
-            ))
-        }),
+        _ => Err(PageError::conflict(format!(
+            "a workload named {name} already exists; choose another name, or edit it on its page"
+        ))),
     }
 }

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use askama::Template;
 use prism_api::{ApiRequest, AppDeployView, BuildView, OperationStatus, routes};
 
-use super::{FORM, can_deploy};
+use super::{FORM, can_deploy, redeploy};
 use crate::api::PageRequest;
 use crate::pages::logs::{self, LogSource};
 use crate::ui::{Badge, Cell, Facts, Layout, Tone};
@@ -78,7 +78,15 @@ pub(super) async fn show(cx: PageContext) -> PageResult {
         .badge(phase(&deploy, build.as_ref()))
         .live("events workloads")
         .asset("js/deploy.js");
-    if deploy.status == OperationStatus::Failed && can_deploy(&cx) {
+    let app_url = cx.url_in(&format!("/ui/workloads/{name}"), &deploy.namespace);
+    let has_failed = deploy.status == OperationStatus::Failed;
+    if has_failed && deploy.redeploy {
+        if let Some(url) = redeploy::retry_url(&cx, name).await? {
+            layout = layout
+                .link("Try again", url)
+                .link("Back to the app", app_url.clone());
+        }
+    } else if has_failed && can_deploy(&cx) {
         let query = [("namespace", deploy.namespace.as_str()), ("retry", name)];
         layout = layout.link("Edit and try again", cx.url_with(FORM, &query));
     }
@@ -94,13 +102,11 @@ pub(super) async fn show(cx: PageContext) -> PageResult {
         log = logs::viewer(&cx, &LogSource::Build(&id), false)?;
     }
     // The build's own message lacks the advice to read a log that this page already shows.
-    let error = deploy
-        .message
-        .map(|own| build.and_then(|it| it.message).unwrap_or(own));
+    let error =
+        redeploy::failure(&deploy).map(|own| build.and_then(|it| it.message).unwrap_or(own));
     let page = ProgressPage {
         error: error.as_deref().map(format::capitalize),
-        app_url: (deploy.status == OperationStatus::Completed)
-            .then(|| cx.url_in(&format!("/ui/workloads/{name}"), &deploy.namespace)),
+        app_url: (deploy.status == OperationStatus::Completed).then_some(app_url),
         warnings: deploy.warnings,
         facts,
         log,

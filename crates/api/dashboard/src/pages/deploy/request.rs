@@ -65,7 +65,7 @@ impl DeployRequest {
     }
 }
 
-fn with_credentials(written: &str, url: &GitUrl, form: &FormData) -> PageResult<String> {
+pub(super) fn with_credentials(written: &str, url: &GitUrl, form: &FormData) -> PageResult<String> {
     let Some(token) = form.text("secret_token") else {
         return Ok(written.to_owned());
     };

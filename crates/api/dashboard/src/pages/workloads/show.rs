@@ -9,6 +9,7 @@ use super::settings::Settings;
 use super::summary::Summary;
 use super::{cells, history, instances, list, metrics, workload_url};
 use crate::api::PageRequest;
+use crate::pages::deploy::redeploy::Redeploy;
 use crate::pages::model_calls::ModelSection;
 use crate::ui::{Action, Explain, Facts, Layout, Table, Tabs};
 use crate::{PageContext, PageResult};
@@ -20,6 +21,7 @@ struct WorkloadPage {
     failure: Option<FailurePanel>,
     explain: Explain,
     is_building: bool,
+    redeploy: Redeploy,
     /// Why a push was not deployed.
     push_error: Option<String>,
     stale_secrets: String,
@@ -48,6 +50,8 @@ pub(super) async fn show(cx: PageContext) -> PageResult {
         .forward(&cx, &["window"])
         .call(&cx)
         .await?;
+    let mut redeploy = Redeploy::fetch(&cx, own_app).await?;
+    let layout = layout(&cx, &workload, redeploy.button.take());
     let page = WorkloadPage {
         summary: Summary::of_workload(&cx, &workload, &revisions.items),
         failure: FailurePanel::fetch(&cx, &workload).await,
@@ -56,6 +60,7 @@ pub(super) async fn show(cx: PageContext) -> PageResult {
             false => Explain::default(),
         },
         is_building: own_app.is_some_and(|app| app.deploying),
+        redeploy,
         push_error: own_app.and_then(push_error),
         stale_secrets: view.stale_secrets.join(", "),
         overrides: overrides(&cx, &workload),
@@ -71,7 +76,7 @@ pub(super) async fn show(cx: PageContext) -> PageResult {
         charts: metrics::charts(&measured, cx.time_zone()),
         models: ModelSection::fetch(&cx, &id).await,
     };
-    layout(&cx, &workload).render(&cx, &page)
+    layout.render(&cx, &page)
 }
 
 async fn fetch_app(cx: &PageContext, workload: &ManagedWorkload) -> PageResult<Option<AppView>> {
@@ -132,13 +137,16 @@ fn overrides(cx: &PageContext, workload: &ManagedWorkload) -> Option<(String, Ac
     Some((text, action.hidden("etag", workload.view.tag())))
 }
 
-fn layout(cx: &PageContext, workload: &ManagedWorkload) -> Layout {
+fn layout(cx: &PageContext, workload: &ManagedWorkload, redeploy: Option<Action>) -> Layout {
     let (view, name) = (&workload.view, &workload.view.name);
     let action = |op: Op, label: &str, suffix: &str| workload.action(cx, op, label, suffix);
     let restart = action(Op::WorkloadRestart, "Restart", "/restart");
     let stop = action(Op::WorkloadStop, "Stop", "/stop");
     let delete = action(Op::WorkloadDelete, "Delete", "/delete").with_impact(cx, view.id);
-    Layout::new(name)
+    let redeploy = redeploy.map(|it| it.when(workload.allows(cx, Op::AppDeployStart)));
+    redeploy
+        .into_iter()
+        .fold(Layout::new(name), Layout::action)
         .link("All logs", workload_url(cx, view, "/logs"))
         .badge(cells::state(view))
         .action(action(Op::WorkloadStart, "Start", "/start").primary())

@@ -5,8 +5,9 @@ use std::fmt;
 use prism_spec::RouteLogin;
 use serde_json::{Value, json};
 
+use crate::exposure::inferred_port;
 use crate::patch::is_secret;
-use crate::{SettingsPatch, sets_variable};
+use crate::{SettingsPatch, entries, sets_variable};
 
 /// The short form of a route: `[https://]HOST[/PATH]`. Displays as `RouteSpec::address` does.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,6 +59,7 @@ impl SettingsPatch<'_> {
     /// Adds a route beside the others, in place of one with the same address.
     pub fn add_route(&mut self, url: &str, port: Option<u16>, login: Option<RouteLogin>) {
         let address = RouteAddress::parse(url);
+        let port = port.or_else(|| inferred_port(self.current));
         let mut entry = match (port, login) {
             (None, None) => url.into(),
             _ => address.to_entry(),
@@ -75,6 +77,27 @@ impl SettingsPatch<'_> {
     pub fn remove_route(&mut self, address: &str) {
         let is_kept = |entry: &Value| RouteAddress::of_entry(entry).to_string() != address;
         self.edit_list("routes", |all| all.retain(is_kept));
+    }
+
+    /// States the app's port, if it followed from routes that no longer determine it.
+    pub fn keep_port(&mut self) {
+        let result = self.result();
+        let is_stated = !result.get("port").is_null() || !result.get("env")["PORT"].is_null();
+        if let Some(port) = inferred_port(self.current)
+            && !is_stated
+            && inferred_port(&result) != Some(port)
+        {
+            self.set(&["port"], port);
+        }
+    }
+
+    /// Keeps an app that has lost its last route from getting its automatic port instead.
+    pub fn keep_closed(&mut self) {
+        let (before, result) = (entries(self.current.get("routes")), self.result());
+        let has_lost_routes = !before.is_empty() && entries(result.get("routes")).is_empty();
+        if has_lost_routes && result.get("publish").is_null() {
+            self.set(&["publish"], json!([]));
+        }
     }
 
     /// Sets a variable from a secret, in place of its value or earlier secret.

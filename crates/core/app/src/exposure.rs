@@ -54,6 +54,12 @@ pub(crate) fn port(settings: &AppSettings, release: &AppRelease) -> Result<Optio
     ))
 }
 
+/// The app's port, if only its published ports and routes state it.
+pub(crate) fn inferred_port(settings: &AppSettings) -> Option<u16> {
+    let is_unstated = settings.get("port").is_null() && settings.get("env")["PORT"].is_null();
+    only_inside_port(settings).filter(|_| is_unstated)
+}
+
 /// The port that every entry of `publish` and `routes` names, if there is one.
 fn only_inside_port(settings: &AppSettings) -> Option<u16> {
     let published =

@@ -8,7 +8,7 @@ use crate::{entries, sets_variable};
 /// A patch, and the settings whose lists it extends.
 #[derive(Debug)]
 pub struct SettingsPatch<'a> {
-    current: &'a AppSettings,
+    pub(crate) current: &'a AppSettings,
     fields: Map<String, Value>,
 }
 
@@ -24,6 +24,13 @@ impl<'a> SettingsPatch<'a> {
     /// Returns the patch.
     pub fn finish(self) -> AppSettings {
         AppSettings(self.fields)
+    }
+
+    /// The settings with the patch so far.
+    pub(crate) fn result(&self) -> AppSettings {
+        let mut result = self.current.clone();
+        result.apply(&AppSettings(self.fields.clone()));
+        result
     }
 
     /// Sets a field. `null` returns it to its default.

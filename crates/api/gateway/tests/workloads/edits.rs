@@ -37,6 +37,16 @@ impl TestClient {
         spec
     }
 
+    /// Deploys the app `web` with one route. Without the route, its port would be public.
+    async fn release_with_route(&self, route: Value) {
+        let update = json!({"min_healthy": "1ms"});
+        let settings = json!({"command": "serve", "routes": [route], "update": update});
+        let body = json!({"release": {"image": "web:1"}, "settings": settings, "private": false});
+        let request = Request::put("/api/v1/apps/web", body.to_string());
+        self.send(request).await.ok();
+        self.settled().await;
+    }
+
     /// Applies the stack `shop`, and returns the warnings and the service's spec.
     async fn up(&self, environment: Value) -> (String, Value) {
         let web = json!({
@@ -143,6 +153,30 @@ async fn an_apps_edit_reaches_its_workers_and_outlasts_a_deploy() {
     assert_eq!(spec["secrets"], json!([{"name": "KEY", "env": "TOKEN"}]));
     let request = edit_request("web-worker", "edit", &json!({"replicas": 2}));
     client.send(request).await.error(409);
+}
+
+#[tokio::test]
+async fn an_app_keeps_the_port_that_only_its_routes_state() {
+    let client = TestClient::admin().await;
+    let route = json!({"host": "a.example", "port": 3000});
+    client.release_with_route(route).await;
+    for edit in [
+        json!({"add_routes": [{"url": "b.example"}]}),
+        json!({"remove_routes": ["a.example", "b.example"]}),
+    ] {
+        let spec = client.spec_after("web", "edit", edit).await;
+        assert_eq!(spec["env"]["PORT"], "3000");
+    }
+}
+
+#[tokio::test]
+async fn no_port_replaces_an_apps_last_route_with_a_login() {
+    let client = TestClient::admin().await;
+    let route = json!({"host": "a.example", "login": "viewer"});
+    client.release_with_route(route).await;
+    let edit = json!({"remove_routes": ["a.example"]});
+    client.spec_after("web", "edit", edit).await;
+    assert_eq!(client.settled().await["published"], json!([]));
 }
 
 #[tokio::test]

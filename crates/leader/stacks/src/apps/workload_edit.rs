@@ -128,6 +128,11 @@ fn patch(body: &WorkloadEditBody, settings: &AppSettings, current: &WorkloadSpec
     for route in body.add_routes.iter().flatten() {
         patch.add_route(&route.url, route.port, login);
     }
+    patch.keep_port();
+    // A port cannot require a login.
+    if login.is_some() {
+        patch.keep_closed();
+    }
     for mount in body.mount.iter().flatten() {
         let mut entry = AppSettings::default();
         let keep = mount.name.as_ref().and(mount.size).map(|_| true);

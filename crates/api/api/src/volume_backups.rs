@@ -172,6 +172,8 @@ wire! {
         pub keep_monthly: u32,
         /// Command that runs before each backup. Shown only to callers who may set it.
         pub hook: Option<String>,
+        /// Whether the schedule has a hook, even if `hook` is hidden.
+        pub has_hook: Option<bool>,
         /// Delay before automatic recovery.
         pub recover_after_ms: Option<u64>,
     }

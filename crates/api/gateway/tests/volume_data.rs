@@ -63,6 +63,26 @@ impl Api {
 }
 
 #[tokio::test]
+async fn only_one_of_two_requests_for_a_new_repository_succeeds() {
+    let api = Api::start().await;
+    let body = r#"{"location": "node://n1/second", "passphrase": "hunter2"}"#;
+    let add = || api.put("repositories/second?only_new=true", body);
+    let mut statuses = <[_; 2]>::from(tokio::join!(add(), add())).map(|it| it.status);
+    statuses.sort();
+    assert_eq!(statuses, [200, 409]);
+}
+
+#[tokio::test]
+async fn a_hidden_hook_is_still_reported() {
+    let mut api = Api::start().await;
+    let schedule = r#"{"every": "1h", "hook": "x"}"#;
+    api.put("volumes/db/backup-schedule", schedule).await.ok();
+    api.token = api.server.token(Role::Viewer).await;
+    let seen = &api.get("backup-schedules").await["items"][0];
+    assert!(seen["hook"].is_null() && seen["has_hook"] == true, "{seen}");
+}
+
+#[tokio::test]
 async fn backups_are_paged_newest_first() {
     let api = Api::start().await;
     let first = api.get("backups?volume=db&limit=2").await;

@@ -21,6 +21,11 @@ const LATEST: Param = param(
     ParamKind::Flag,
     "Only each volume's latest backup",
 );
+const ONLY_NEW: Param = param(
+    "only_new",
+    ParamKind::Flag,
+    "Fail if the cluster has a repository with this name",
+);
 const MORE: Param = param("more", ParamKind::Flag, "More chunks follow this one");
 const ARCHIVE: &str = "/api/v1/volume-operations/{id}/archive";
 
@@ -33,6 +38,7 @@ declare_routes! {
     RepositoryPut(RepositoryBody) -> RepositoryView =
         put("/api/v1/repositories/{name}", Noun::Cluster)
         .role(Role::Admin)
+        .query(&[ONLY_NEW])
         .replay(Replay::Cached);
 
     /// Remove a repository from the cluster and keep its files

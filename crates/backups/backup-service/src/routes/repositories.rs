@@ -7,7 +7,7 @@ use prism_api::{
 };
 use prism_gateway::service::{ApiError, ApiRequest, ApiResult, App, list, response};
 use prism_state::{BackupCommand, Command, RepositoryRecord, State};
-use prism_types::Name;
+use prism_types::{Name, Reason};
 
 use super::access::parse_name;
 use crate::repository::{self, RepositoryCredentials, passphrase};
@@ -99,9 +99,17 @@ pub(super) async fn put_repository(app: &App, request: &ApiRequest) -> ApiResult
         passphrase: body.passphrase,
         variables,
     };
+    // The command has no precondition, so this lock makes the check atomic.
+    let lock = app.locks.turn(format!("repository {name}")).await;
+    let exists = |s: &State| s.repository(&name).is_some();
+    if request.query.flag("only_new") && app.control.read(exists).await {
+        let message = format!("repository {name} already exists; choose another name");
+        return Err(ApiError::new(Reason::Conflict, message));
+    }
     let command = repository::prepare(service, &name, &body.location, credentials).await?;
     // A stored idempotency key would include a fast digest of the passphrase.
     app.propose_step(request, Command::Backup(command)).await?;
+    drop(lock);
     if let Err(why) = catalog::read_all(service, &name).await {
         request.effect.warn(&format!(
             "cannot list the repository's backups yet: {}",

@@ -51,6 +51,7 @@ fn view(request: &ApiRequest, policy: &BackupPolicy) -> BackupScheduleView {
             .hook
             .clone()
             .filter(|_| request.may_call(op) && request.may_call(Op::WorkloadExecStart)),
+        has_hook: Some(policy.hook.is_some()),
         recover_after_ms: policy.recover_after.map(|it| it.0),
     }
 }

@@ -74,7 +74,8 @@ pub(super) async fn show(cx: PageContext) -> PageResult {
     if let Some(state) = state {
         layout = layout.badge(Badge::state(state));
     }
-    if target.may_set(&cx) && !lacks_repository && (volume.is_some() || schedule.is_some()) {
+    let may_set = target.may_set(&cx, schedule.as_ref());
+    if may_set && !lacks_repository && (volume.is_some() || schedule.is_some()) {
         let label = schedule
             .as_ref()
             .map_or("Schedule backups", |_| "Change schedule");

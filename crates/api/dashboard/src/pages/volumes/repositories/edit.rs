@@ -1,12 +1,11 @@
 //! The forms that add a repository and change its passphrase. Neither sends a credential back.
 
 use askama::Template;
-use axum::http::StatusCode;
 use prism_api::{Op, PassphraseBody, RepositoryBody, routes};
 use prism_types::{Labels, Name};
 
 use super::LIST;
-use crate::api::{PageRequest, all_items};
+use crate::api::PageRequest;
 use crate::pages::workloads::finish_change;
 use crate::ui::Layout;
 use crate::{FormData, PageContext, PageError, PageResult};
@@ -74,20 +73,10 @@ pub(super) async fn blank_form(cx: PageContext) -> PageResult {
     RepositoryForm::default().respond(&cx)
 }
 
-/// The API would give an existing repository the new location and credentials.
 async fn put_new(cx: &PageContext, form: &FormData) -> PageResult<Vec<String>> {
     let (name, body): (Name, _) = (form.parse("name")?, body_of(form)?);
-    let all = all_items(cx, routes::RepositoryList).await?;
-    if all.iter().any(|it| it.name == name) {
-        return Err(PageError {
-            status: StatusCode::CONFLICT,
-            ..PageError::invalid(format!(
-                "repository {name} already exists; choose another name"
-            ))
-        });
-    }
     let request = routes::RepositoryPut.at(name.as_str()).json(&body);
-    request.warnings(cx).await
+    request.flag("only_new", true).warnings(cx).await
 }
 
 pub(super) async fn add(cx: PageContext, form: FormData) -> PageResult {

@@ -1,7 +1,8 @@
 //! The form that sets or changes a backup schedule.
 
 use askama::Template;
-use prism_api::{BackupScheduleBody, BackupScheduleView, Op, routes};
+use prism_api::{BackupScheduleBody, BackupScheduleView, routes};
+use prism_types::Digest;
 
 use super::{ScheduleTarget, remove_action};
 use crate::api::PageRequest;
@@ -26,7 +27,8 @@ struct ScheduleForm {
     retention: [(&'static str, &'static str, u32); 5],
     repositories: Vec<String>,
     may_set_hook: bool,
-    exists: bool,
+    /// See [`version`].
+    version: String,
     back: String,
 }
 
@@ -87,11 +89,32 @@ fn body_of(form: &FormData) -> PageResult<BackupScheduleBody> {
     })
 }
 
-async fn respond(cx: &PageContext, refused: Option<(FormData, PageError)>) -> PageResult {
+/// Identifies the schedule that a form started from. A stale form could shorten a retention.
+fn version(schedule: Option<&BackupScheduleView>) -> String {
+    Digest::of(serde_json::json!(schedule).to_string().as_bytes()).to_string()
+}
+
+/// Returns the page's schedule, if the user may change it.
+async fn current(cx: &PageContext) -> PageResult<Option<BackupScheduleView>> {
     let target = ScheduleTarget::of_page(cx)?;
     cx.require(target.ops().0)?;
     let schedule = target.find(cx).await?;
-    let (form, error) = refused.unzip();
+    match target.may_set(cx, schedule.as_ref()) {
+        true => Ok(schedule),
+        false => Err(PageError::forbidden(
+            "this schedule has a hook, so changing it needs a token that may run commands in workloads and sandboxes",
+        )),
+    }
+}
+
+/// Without `form`, the fields have the values of `schedule`.
+async fn respond(
+    cx: &PageContext,
+    schedule: Option<BackupScheduleView>,
+    form: Option<FormData>,
+    error: Option<PageError>,
+) -> PageResult {
+    let target = ScheduleTarget::of_page(cx)?;
     let stored = || schedule.as_ref().map_or_else(|| new_form(cx), form_of);
     let listed = routes::RepositoryList.optional(cx).await?;
     let mut repositories = listed.map(|it| it.items).unwrap_or_default();
@@ -101,8 +124,8 @@ async fn respond(cx: &PageContext, refused: Option<(FormData, PageError)>) -> Pa
         error,
         retention: RETENTION,
         repositories: Vec::from_iter(repositories.iter().map(|it| it.name.to_string())),
-        may_set_hook: cx.can(Op::WorkloadExecStart) && cx.can(Op::ExecStart),
-        exists: schedule.is_some(),
+        may_set_hook: target.may_set_hook(cx),
+        version: version(schedule.as_ref()),
         back: target.home(cx),
     };
     let mut layout = Layout::new("Backup schedule")
@@ -121,18 +144,22 @@ async fn respond(cx: &PageContext, refused: Option<(FormData, PageError)>) -> Pa
 }
 
 pub(super) async fn show_form(cx: PageContext) -> PageResult {
-    respond(&cx, None).await
+    respond(&cx, current(&cx).await?, None, None).await
 }
 
 pub(super) async fn save(cx: PageContext, form: FormData) -> PageResult {
-    let target = ScheduleTarget::of_page(&cx)?;
+    let (target, schedule) = (ScheduleTarget::of_page(&cx)?, current(&cx).await?);
+    if form.get("version") != version(schedule.as_ref()) {
+        let message = "the schedule was changed after you opened this form, so nothing was saved. The form now has its current values.";
+        return respond(&cx, schedule, None, Some(PageError::conflict(message))).await;
+    }
     let send = async {
         let request = target.request(target.ops().0).any_json(&body_of(&form)?);
         request.warnings(&cx).await
     };
     match send.await {
         Ok(warnings) => finish_change(&cx, warnings, target.home(&cx)),
-        Err(error) => respond(&cx, Some((form, error))).await,
+        Err(error) => respond(&cx, schedule, Some(form), Some(error)).await,
     }
 }
 
@@ -159,6 +186,23 @@ mod tests {
         );
         assert_eq!(body.recover_after.as_deref(), Some("2h"));
         assert_eq!((body.keep_hourly, body.hook), (Some(0), schedule.hook));
+    }
+
+    #[test]
+    fn only_a_user_who_can_repeat_a_hook_may_change_its_schedule() {
+        let admin = PageContext::for_test("/");
+        let volumes = Some(vec![prism_types::Noun::Volumes]);
+        let limited = admin.clone().with_caller(|it| it.resources = volumes);
+        let may_set = |cx: &PageContext, hook: Option<&str>, has_hook: bool| {
+            let schedule = BackupScheduleView {
+                hook: hook.map(str::to_owned),
+                has_hook: Some(has_hook),
+                ..BackupScheduleView::sample()
+            };
+            ScheduleTarget::volume("db", "default").may_set(cx, Some(&schedule))
+        };
+        assert!(may_set(&admin, Some("dump"), true) && may_set(&limited, None, false));
+        assert!(!may_set(&limited, None, true) && !may_set(&limited, Some("dump"), true));
     }
 
     #[test]

@@ -86,8 +86,17 @@ impl<'a> ScheduleTarget<'a> {
         }
     }
 
-    pub(super) fn may_set(self, cx: &PageContext) -> bool {
-        cx.can_in(self.ops().0, self.namespace)
+    fn may_set_hook(self, cx: &PageContext) -> bool {
+        let is_allowed = |op| cx.can_in(op, self.namespace);
+        is_allowed(Op::WorkloadExecStart) && is_allowed(Op::ExecStart)
+    }
+
+    /// Saving replaces the whole schedule, so a user who cannot repeat its hook would remove it.
+    pub(super) fn may_set(self, cx: &PageContext, current: Option<&BackupScheduleView>) -> bool {
+        let keeps_hook = |it: &BackupScheduleView| {
+            it.has_hook != Some(true) || it.hook.is_some() && self.may_set_hook(cx)
+        };
+        cx.can_in(self.ops().0, self.namespace) && current.is_none_or(keeps_hook)
     }
 
     pub(super) fn url(self, cx: &PageContext, page: &str) -> String {
@@ -143,7 +152,7 @@ async fn list(cx: PageContext) -> PageResult {
             Cell::text(&it.repository),
             Cell::text(it.retention()),
             Cell::optional(it.recover_after_ms.map(format::duration)),
-            match target.may_set(&cx) {
+            match target.may_set(&cx, Some(it)) {
                 true => Cell::link("Change", target.url(&cx, "edit")),
                 false => Cell::default(),
             },
@@ -152,7 +161,11 @@ async fn list(cx: PageContext) -> PageResult {
         table.row(key, cells);
     }
     let (mut layout, cluster) = (layout(&cx, "Backup schedules"), ScheduleTarget::CLUSTER);
-    if cluster.may_set(&cx) && !repositories::are_absent(&cx).await? {
+    let current = page
+        .items
+        .iter()
+        .find(|it| ScheduleTarget::of(it) == cluster);
+    if cluster.may_set(&cx, current) && !repositories::are_absent(&cx).await? {
         layout = layout.link("Schedule the whole cluster", cluster.url(&cx, "edit"));
     }
     layout.live("volumes").render(&cx, &table)

@@ -112,10 +112,9 @@ impl EditSession {
                 .edit_refusal
                 .as_ref()
                 .or(source.rights_refusal.as_ref());
-            return Err(PageError {
-                status: StatusCode::FORBIDDEN,
-                ..PageError::invalid(why.map_or("you cannot edit this workload", String::as_str))
-            });
+            return Err(PageError::forbidden(
+                why.map_or("you cannot edit this workload", String::as_str),
+            ));
         }
         Ok(Self {
             cx,
@@ -175,10 +174,7 @@ impl EditSession {
             "workload {} was changed after you opened this form, so your edit was not applied. The form now has the new settings, together with your changes.",
             self.workload.view.name
         );
-        PageError {
-            status: StatusCode::CONFLICT,
-            ..PageError::invalid(message)
-        }
+        PageError::conflict(message)
     }
 }
 

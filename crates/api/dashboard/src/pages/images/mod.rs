@@ -2,12 +2,14 @@
 
 mod pull;
 mod show;
+mod slow_pulls;
 
 use askama::Template;
-use axum::Router;
 use axum::routing::{get, post};
+use axum::{Extension, Router};
 use prism_api::{ImageView, Op, Page, PullView, routes};
 
+use self::slow_pulls::{PullOutcome, SlowPulls};
 use crate::api::PageRequest;
 use crate::ui::{Cell, Column, Layout, Table};
 use crate::{PageContext, PageResult, format};
@@ -23,13 +25,14 @@ pub(crate) fn routes() -> Router {
         .route("/ui/images/details", get(show::show))
         .route("/ui/images/archive", get(show::download))
         .route("/ui/images/remove", post(show::remove))
+        .layer(Extension(SlowPulls::default()))
 }
 
 #[derive(Template)]
 #[template(path = "images/list.html")]
 struct ImagesPage {
-    /// The image of a pull that has outlasted its request.
-    pulling: Option<String>,
+    /// The image and outcome of a pull that has outlasted its request.
+    slow_pull: Option<(String, PullOutcome)>,
     pulls: Option<Table>,
     images: Table,
 }
@@ -42,17 +45,20 @@ fn image_url(cx: &PageContext, page: &str, image: &ImageView) -> String {
     cx.url_with(&format!("{LIST}/{page}"), &query)
 }
 
-async fn list(cx: PageContext) -> PageResult {
+async fn list(cx: PageContext, Extension(slow_pulls): Extension<SlowPulls>) -> PageResult {
+    // Read before the lists, so that they include a pull that is reported as complete.
+    let outcome = |name: &str| (name.to_owned(), slow_pulls.outcome(cx.caller().token, name));
+    let slow_pull = cx.query("pulling").map(outcome);
     let pulls = routes::PullList.call(&cx).await?.items;
     let page = ImagesPage {
-        pulling: cx.query("pulling").map(str::to_owned),
+        slow_pull,
         pulls: (!pulls.is_empty()).then(|| pull_table(&cx, &pulls)),
         images: table(&cx, routes::ImageList.paged(&cx).call(&cx).await?),
     };
     let pull_url = cx.url("/ui/images/pull");
     let mut layout = Layout::new("Images").link_for(&cx, Op::ImagePull, "Pull an image", pull_url);
     // Each listing asks every node, so the page is live only for someone who awaits a pull.
-    if page.pulling.is_some() {
+    if matches!(page.slow_pull, Some((_, PullOutcome::Running))) {
         layout = layout.live("nodes");
     }
     layout.render(&cx, &page)

@@ -3,9 +3,11 @@
 use std::time::Duration;
 
 use askama::Template;
+use axum::Extension;
 use prism_api::{ImagePull, Op, routes};
 
 use super::LIST;
+use super::slow_pulls::{PullOutcome, SlowPulls};
 use crate::ui::Layout;
 use crate::{FormData, PageContext, PageError, PageResult};
 
@@ -35,15 +37,27 @@ pub(super) async fn blank_form(cx: PageContext) -> PageResult {
     PullForm::default().respond(&cx)
 }
 
-pub(super) async fn start(cx: PageContext, form: FormData) -> PageResult {
+pub(super) async fn start(
+    cx: PageContext,
+    Extension(slow_pulls): Extension<SlowPulls>,
+    form: FormData,
+) -> PageResult {
     let body = ImagePull {
         name: form.text("image").unwrap_or_default(),
         node: form.text("node"),
     };
     let (request, own) = (routes::ImagePull.json(&body), cx.clone());
     // In a task of its own, the pull reaches every node even after this page has answered.
-    let pull = prism_spawn::task(async move { request.call(&own).await });
-    let Ok(joined) = tokio::time::timeout(PULL_WAIT, pull).await else {
+    let mut pull = prism_spawn::task(async move { request.call(&own).await });
+    let Ok(joined) = tokio::time::timeout(PULL_WAIT, &mut pull).await else {
+        let slot = slow_pulls.add(cx.caller().token, &body.name);
+        prism_spawn::task(async move {
+            let outcome = match pull.await.map_err(PageError::internal).flatten() {
+                Ok(_) => PullOutcome::Completed,
+                Err(error) => PullOutcome::Failed(error.message),
+            };
+            slot.get_or_init(|| outcome);
+        });
         return cx.redirect(&cx.url_with(LIST, &[("pulling", &body.name)]));
     };
     match joined.map_err(PageError::internal)? {

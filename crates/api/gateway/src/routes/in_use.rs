@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use prism_api::WorkType;
 use prism_spec::{Attachments, ImageRef, InstanceSpec, image_volume_name, is_image_volume_of};
 use prism_state::{RevisionRecord, State, WorkloadRecord};
 use prism_types::Name;
@@ -111,7 +112,12 @@ pub(crate) fn secret_user(state: &State, namespace: &Name, name: &str) -> Option
 }
 
 /// The work that needs a secret whenever it starts or is deployed. Of the agents, it names only one.
-pub(crate) fn secret_users(state: &State, namespace: &Name, name: &str) -> BTreeSet<String> {
+pub(crate) fn secret_users(
+    state: &State,
+    namespace: &Name,
+    name: &str,
+    may_list: impl Fn(WorkType) -> bool,
+) -> BTreeSet<String> {
     let uses =
         |spec: &InstanceSpec| spec.namespace == *namespace && has_secret(&spec.attached, name);
     let workloads = state
@@ -121,9 +127,10 @@ pub(crate) fn secret_users(state: &State, namespace: &Name, name: &str) -> BTree
     let deferred = state
         .deferred_specs()
         .filter(|(_, _, spec)| spec.namespace == *namespace && has_secret(&spec.attached, name))
+        .filter(|(kind, ..)| WorkType::named(kind).is_some_and(&may_list))
         .map(|(kind, holder, _)| format!("{kind} {holder}"));
     let others = [
-        agent_user(state, true, uses),
+        agent_user(state, true, uses).filter(|_| may_list(WorkType::Agent)),
         git_user(state, namespace, name),
     ];
     workloads

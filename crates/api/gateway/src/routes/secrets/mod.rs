@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use axum::body::Body;
 use axum::http::Response;
-use prism_api::{Op, SecretView};
+use prism_api::{SecretView, WorkType};
 use prism_spec::{Attachments, SecretUse, limits};
 use prism_state::{AccessCommand, Command, PoolRecord, SecretRecord, State};
 use prism_types::{Name, Reason, TimeMs};
@@ -42,13 +42,14 @@ async fn add_users(app: &App, request: &ApiRequest, secrets: &mut [SecretView]) 
     if !request.query.flag("users") || request.query.text("pool").is_some() {
         return;
     }
-    let may_see_work = request.may_call(Op::WorkloadList);
+    let may_list = |kind: WorkType| request.may_call(kind.list_op());
     for secret in secrets {
         let Ok(namespace) = secret.namespace.parse() else {
             continue;
         };
         let read = |s: &State| {
-            let users = may_see_work.then(|| secret_users(s, &namespace, &secret.name));
+            let users = may_list(WorkType::Workload)
+                .then(|| secret_users(s, &namespace, &secret.name, may_list));
             let in_use = secret_user(s, &namespace, &secret.name).is_some();
             (users.map(Vec::from_iter), Some(in_use))
         };

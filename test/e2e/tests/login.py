@@ -28,8 +28,8 @@ def post(path, body, token=""):
     return json.loads(build_opener(ProxyHandler({})).open(request, timeout=60).read() or "null")
 
 
-def log_in(approver):
-    login = subprocess.Popen(["prismctl", "login", "laptop"], stderr=subprocess.PIPE, text=True)
+def log_in(approver, *flags):
+    login = subprocess.Popen(["prismctl", "login", "laptop", *flags], stderr=subprocess.PIPE, text=True)
     try:
         code = next(line for line in login.stderr if "the code" in line).split()[-1]
         post(f"device-logins/{code}/approve", {}, approver)
@@ -81,6 +81,13 @@ def token_login():
         assert "not logged in" in error, error
     tokens = json.loads(ctl(f"--context {ADMIN['name']} token ls -o json").stdout)
     assert caller["token"] not in str(tokens), tokens
+
+
+def password_in_url():
+    approver = ctl("token create eyes --role viewer").stdout.strip()
+    for _ in range(2):
+        log_in(approver, "--api", ADMIN["api"].replace("://", "://ada:hunter2@"))
+    assert "hunter2" not in ctl("context ls -o json").stdout
 
 
 def start_provider():

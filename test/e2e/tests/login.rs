@@ -16,6 +16,11 @@ fn a_token_approves_a_login_that_logout_revokes() {
 }
 
 #[test]
+fn a_login_saves_no_password_from_its_url() {
+    run("password_in_url");
+}
+
+#[test]
 #[needs(openssl)]
 fn revoking_a_user_ends_their_login_and_lists_their_schedules() {
     run("user_login");

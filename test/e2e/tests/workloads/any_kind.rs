@@ -55,6 +55,14 @@ prismctl job stop slow; prismctl rm slow"#,
 }
 
 #[test]
+fn stop_fails_while_an_older_job_with_the_name_still_runs() {
+    on_one_node(
+        r#"older=$(prismctl job submit --name twin --cpu 10m -- $nap); prismctl job submit --name twin --cpu 10m --wait -- true
+fails "prismctl stop job/$older" prismctl stop twin; prismctl stop job/$older; prismctl stop twin"#,
+    );
+}
+
+#[test]
 fn a_change_is_refused_unless_its_names_are_certain() {
     on_one_node(
         r#"apply "command: $nap"; prismctl sandbox create --name web; prismctl sandbox create --name box

@@ -1,6 +1,8 @@
 //! Recognises secrets among the words of a command line. The line may be invalid, so this cannot
 //! use the parser.
 
+use std::path::Path;
+
 use prism_types::nearest;
 
 use super::Pattern;
@@ -94,9 +96,12 @@ fn bare(value: &str) -> Pattern {
     }
 }
 
-/// Masks a credential everywhere.
+/// Masks a credential everywhere. The path of a key file is none, and other paths start like it.
 fn credential(label: &str, value: &str) -> Vec<Pattern> {
-    vec![labelled(label, value), bare(value)]
+    match value.contains('/') && Path::new(value).exists() {
+        true => vec![labelled(label, value)],
+        false => vec![labelled(label, value), bare(value)],
+    }
 }
 
 fn names_credential(name: &str) -> bool {

@@ -63,7 +63,10 @@ impl Pattern {
                 true => next.is_some_and(|it| QUOTES.contains(&it) || it == '\\'),
                 false => self.label.is_empty() || !next.is_some_and(char::is_alphanumeric),
             };
-        (is_whole || matched >= TRUNCATED_MIN).then_some((label, label + length))
+        // A word that continues differently only starts like the secret, as another URL does.
+        let is_truncated = matched >= TRUNCATED_MIN
+            && (matched == self.value.chars().count() || !next.is_some_and(char::is_alphanumeric));
+        (is_whole || is_truncated).then_some((label, label + length))
     }
 }
 

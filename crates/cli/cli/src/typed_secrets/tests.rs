@@ -159,3 +159,16 @@ fn other_text_stays_readable() {
         assert_eq!(hide(line, message), message, "{line}");
     }
 }
+
+#[test]
+fn text_that_only_starts_like_a_secret_stays_readable() {
+    let message = "http://127.0.0.1:8008 is unreachable";
+    let line = "run --env OLLAMA_AUTH=http://127.0.0.1:9000/login";
+    assert_eq!(hide(line, message), message);
+    let project = tempfile::tempdir().unwrap();
+    let key = project.path().join("key.json");
+    std::fs::write(&key, "").unwrap();
+    let line = format!("run --env APPLICATION_CREDENTIALS={}", key.display());
+    let message = format!("2 files in {}", project.path().display());
+    assert_eq!(hide(&line, &message), message);
+}

@@ -126,7 +126,7 @@ pub fn run(command: ContextCommand, globals: &Globals, out: &CliOutput) -> CliRe
 }
 
 /// The client never sends a URL's password, but later commands would print it.
-fn without_login(api: String, out: &CliOutput) -> String {
+pub(super) fn without_login(api: String, out: &CliOutput) -> String {
     let Some((scheme, (_, host))) = api
         .split_once("://")
         .and_then(|(scheme, rest)| Some((scheme, rest.rsplit_once('@')?)))

@@ -38,7 +38,8 @@ pub struct LoginArgs {
 /// Waits for approval, and saves the token in a context.
 pub async fn log_in(args: LoginArgs, globals: &Globals, out: &CliOutput) -> CliResult {
     let all = context::load(&context::path().map_err(usage)?).map_err(usage)?;
-    let (name, target) = select(args, globals, &all)?;
+    let (name, mut target) = select(args, globals, &all)?;
+    target.api = super::context::without_login(target.api, out);
     let connect = |token: Option<String>| {
         Server::new(
             &Target {

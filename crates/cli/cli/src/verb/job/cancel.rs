@@ -237,6 +237,32 @@ fn ambiguous_namespace(name: &str, namespaces: &str) -> Failure {
     Failure::failed(prism_types::Fault::NotPrism, why).with_reason(Reason::Conflict, "")
 }
 
+/// The active jobs that have the name and namespace of the job `id`, on a server or among the local runs.
+///
+/// # Errors
+/// Fails if the job does not exist, or a request fails.
+pub async fn active_namesakes(
+    id: &str,
+    server: Option<&Server>,
+    out: &CliOutput,
+) -> Result<Vec<JobView>, Failure> {
+    let (job, mut others) = match server {
+        Some(server) => {
+            let job = server.call(routes::JobGet.at(id)).await?;
+            let scoped = job.namespace.parse().map(|it| server.in_namespace(&it));
+            let others = find("name", &job.name, scoped.as_ref().unwrap_or(server), true).await?;
+            (job, others)
+        }
+        None => {
+            let job = local_runs::job(id)?;
+            let others = local_runs::find("name", &job.name, out).await?;
+            (job, others)
+        }
+    };
+    others.retain(|it| it.namespace == job.namespace && !it.status.is_final());
+    Ok(others)
+}
+
 /// Prints a note if other jobs with the cancelled job's name are still active.
 async fn note_still_active(name: &str, cancelled: &JobView, server: &Server, out: &CliOutput) {
     let mut others = find("name", name, server, true).await.unwrap_or_default();

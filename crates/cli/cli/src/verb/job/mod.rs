@@ -30,6 +30,7 @@ use crate::listing::{ListArgs, show};
 use crate::output::{CliOutput, Column, Table, human};
 use crate::server::{Server, now, typed};
 
+pub use cancel::active_namesakes;
 pub(crate) use logs::{LogsArgs, MixedAttempts, copy_to, follow_output, index_of};
 pub use missing_results::MissingResults;
 pub use prism_local_runs::labels::{IMAGE_LABEL, RUN_LABEL, UNNAMED, WORK_LABEL, WRITES_LABEL};

@@ -8,7 +8,10 @@ use serde_json::Value;
 
 use super::subject::{Activity, Candidates, Subject, SubjectKind, SubjectPart};
 use crate::exit::Failure;
+use crate::listing::fetch_all;
+use crate::output::CliOutput;
 use crate::server::{Server, typed};
+use crate::verb::job;
 use crate::work::find::Matches;
 use crate::work::item::WorkItem;
 
@@ -156,6 +159,31 @@ async fn add_kept_sandbox(
         matches.found.push((item, view.clone()));
     }
     Ok(())
+}
+
+/// A name selects the newest job or build. Returns the ID of an older one that is still active.
+pub(super) async fn older_active(
+    newest: &Subject,
+    server: Option<&Server>,
+    out: &CliOutput,
+) -> Result<Option<String>, Failure> {
+    let Some(id) = newest.id.as_deref().filter(|_| !newest.is_named_by_id()) else {
+        return Ok(None);
+    };
+    Ok(match (newest.kind, server.filter(|_| !newest.is_local)) {
+        (SubjectKind::Work(WorkType::Job | WorkType::Sweep), server) => {
+            let jobs = job::active_namesakes(id, server, out).await?;
+            jobs.first().map(|it| it.id.to_string())
+        }
+        (SubjectKind::Work(WorkType::Build), Some(server)) => {
+            let build = server.call(routes::BuildGet.at(id)).await?;
+            let request = routes::BuildList.query("name", &build.name);
+            let mut builds = fetch_all(server, request, u32::MAX).await?.into_iter();
+            let active = builds.find(|it| it.namespace == build.namespace && !it.status.is_final());
+            active.map(|it| it.id.to_string())
+        }
+        _ => None,
+    })
 }
 
 /// The app whose main workload this is.

@@ -6,7 +6,7 @@ use prism_api::WorkType;
 use prism_types::Reason;
 
 use super::plan::{self, Flag, Step, Verb};
-use super::subject::{Candidates, Subject, SubjectKind};
+use super::subject::{Activity, Candidates, Subject, SubjectKind};
 use super::{ManageRequest, search};
 use crate::exit::{CliResult, Failure};
 use crate::output::CliOutput;
@@ -162,6 +162,7 @@ impl Session<'_> {
             _ => {}
         }
         if verb == Verb::Stop {
+            self.check_nothing_is_missed(&tasks).await?;
             self.confirm_cancellations(&tasks).await?;
         }
         Ok(tasks)
@@ -188,6 +189,25 @@ impl Session<'_> {
             ))
             .next("repeat the command without that flag")),
         }
+    }
+
+    /// Refuses to report a name as stopped while older work with that name still runs.
+    async fn check_nothing_is_missed(&self, tasks: &Tasks<'_>) -> Result<(), Failure> {
+        let subjects = || found(tasks).map(|it| &it.subject);
+        for newest in subjects().filter(|it| it.activity == Activity::Finished) {
+            let older = search::older_active(newest, self.server.as_ref(), self.out).await?;
+            if let Some(id) = older.filter(|id| !subjects().any(|it| it.id.as_ref() == Some(id))) {
+                let why = format!(
+                    "the newest {} is already {}, but an older one is still active",
+                    newest.label(),
+                    newest.status
+                );
+                return Err(Failure::internal(why)
+                    .with_reason(Reason::Conflict, "")
+                    .next(format!("prismctl stop {}/{id}", newest.kind.word())));
+            }
+        }
+        Ok(())
     }
 
     async fn confirm_cancellations(&self, tasks: &Tasks<'_>) -> Result<(), Failure> {

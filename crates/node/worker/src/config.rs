@@ -67,6 +67,8 @@ pub struct Config {
     pub log_limits: prism_logs::LogLimits,
     /// Workload kinds that the node does not accept. Their drivers still manage existing instances.
     pub disabled_kinds: Vec<String>,
+    /// Workload kinds that nobody asked for, so a host that cannot run them is no cause for a warning.
+    pub optional_kinds: Vec<String>,
     /// Maximum number of instances on this node, including stopped ones.
     pub sandboxes_max: u32,
     /// The node's service proxy. Without one, work that needs the service network fails to start.
@@ -105,6 +107,7 @@ impl Config {
             reconcile_interval: Millis(30_000),
             log_limits: prism_logs::LogLimits::default(),
             disabled_kinds: Vec::new(),
+            optional_kinds: Vec::new(),
             sandboxes_max: 20_000,
             proxy: None,
             borrowed: None,

@@ -46,12 +46,20 @@ pub fn select(
         settings.allow_emulation
             || (probe::find_program(probe::program_name(kind)).is_some() && *has_kvm)
     };
-    let wants_vm = || {
-        settings.libvirt_uri.is_some() || !settings.pools.is_empty() || can_use(MonitorKind::Qemu)
-    };
-    let wants_microvm = || settings.kernel.is_some() || probe::MONITORS.into_iter().any(can_use);
-    let vm = has_files(&data.join(VM_DIR)) || (settings.vm && wants_vm());
-    let microvm = has_files(&data.join(MICROVM_DIR)) || (settings.microvm && wants_microvm());
+    let configures_vm = settings.libvirt_uri.is_some() || !settings.pools.is_empty();
+    let needs_vm = has_files(&data.join(VM_DIR)) || (settings.vm && configures_vm);
+    let needs_microvm =
+        has_files(&data.join(MICROVM_DIR)) || (settings.microvm && settings.kernel.is_some());
+    let vm = needs_vm || (settings.vm && can_use(MonitorKind::Qemu));
+    let microvm = needs_microvm || (settings.microvm && probe::MONITORS.into_iter().any(can_use));
+    for (kind, is_needed) in [
+        (VmSpec::KIND, needs_vm),
+        (prism_spec::MicroVmSpec::KIND, needs_microvm),
+    ] {
+        worker
+            .optional_kinds
+            .extend((!is_needed).then(|| kind.to_owned()));
+    }
     if vm {
         let pool = data.join(DEFAULT_POOL_DIR);
         create_dir_with_own_group(&worker.data_dir)

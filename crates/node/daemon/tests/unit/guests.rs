@@ -44,3 +44,20 @@ fn a_disabled_driver_still_manages_its_guests() {
     assert!(drivers.vm && !drivers.microvm.unwrap().enabled);
     assert_eq!(worker.disabled_kinds, ["vm"]);
 }
+
+#[test]
+fn a_driver_is_optional_unless_it_is_configured_or_has_guests() {
+    let optional = |kernel: Option<&str>, existing: &[&str]| {
+        let settings = GuestSettings {
+            vm: true,
+            microvm: true,
+            kernel: kernel.map(Into::into),
+            allow_emulation: true,
+            ..GuestSettings::default()
+        };
+        selection(settings, existing).1.optional_kinds
+    };
+    assert_eq!(optional(None, &[]), ["vm", "microvm"]);
+    assert_eq!(optional(Some("vmlinux"), &[]), ["vm"]);
+    assert_eq!(optional(None, &[VM_DIR]), ["microvm"]);
+}

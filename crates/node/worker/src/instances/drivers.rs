@@ -33,6 +33,8 @@ pub(crate) struct RegisteredDriver {
     pub(super) removals: Semaphore,
     pub(super) fetches: FetchQueue,
     pub(super) kinds: Vec<String>,
+    /// See [`crate::Config::optional_kinds`].
+    is_optional: bool,
     /// Whether [`Driver::recover`] has succeeded. Other calls must wait for that.
     pub(super) recovered: AtomicBool,
     fingerprint: watch::Sender<Fingerprint>,
@@ -70,8 +72,9 @@ impl RegisteredDriver {
         self.fingerprint.send_if_modified(|current| {
             let kinds = &self.kinds;
             match (&current.status.error, &new.status.error) {
-                // A node opens the drivers of guests wherever it finds a monitor, even if nobody uses them.
-                (None, Some(error)) if has_answered && current.kinds.is_empty() => {
+                (None, Some(error))
+                    if self.is_optional && has_answered && current.kinds.is_empty() =>
+                {
                     tracing::info!(?kinds, %error, "a driver is not set up on this host");
                 }
                 (None, Some(error)) => tracing::warn!(?kinds, %error, "a driver is unavailable"),
@@ -116,9 +119,10 @@ impl RegisteredDriver {
 pub(crate) struct DriverSet(Vec<Arc<RegisteredDriver>>);
 
 impl DriverSet {
-    pub(crate) fn new(drivers: Vec<Arc<dyn Driver>>) -> Self {
+    pub(crate) fn new(drivers: Vec<Arc<dyn Driver>>, optional_kinds: &[String]) -> Self {
         let register = |driver: Arc<dyn Driver>| RegisteredDriver {
             kinds: driver.kinds(),
+            is_optional: driver.kinds().iter().all(|it| optional_kinds.contains(it)),
             driver,
             quick_starts: Semaphore::new(CONCURRENCY),
             slow_starts: Semaphore::new(CONCURRENCY),

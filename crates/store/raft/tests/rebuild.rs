@@ -176,15 +176,12 @@ async fn a_vote_in_a_later_term_does_not_make_a_log_look_newer() {
     }
     let dir = dir_of(&servers, 3);
     let stopped = open_offline(&dir, 3).await.unwrap();
-    let (term, last_term) = (stopped.term() + 10, stopped.last_term());
+    let (term, last_term, index) = (stopped.term(), stopped.last_term(), stopped.last());
     stopped.close().await;
     let leader_id = LeaderId { term, node_id: 2 };
     let request = Candidacy {
         vote: Vote::new(term + 1, 2),
-        last_log_id: Some(LogId {
-            leader_id,
-            index: 0,
-        }),
+        last_log_id: Some(LogId { leader_id, index }),
         is_transfer: true,
     };
     servers

@@ -209,6 +209,24 @@ same "$(prismctl job results j -o ndjson | grep -c '"attempt":2')" 2
 
 #[test]
 #[long]
+fn a_group_wait_judges_a_finished_sweep_like_a_single_wait() {
+    Server::start().bash(
+        r#"
+cat > s.yaml <<'END'
+sweep: s
+group: g
+space: {x: [1]}
+objective: {minimize: loss}
+command: |
+  echo '{"loss": NaN, "x": {x}}'
+END
+prismctl job submit s.yaml; ends 3 prismctl job wait s; ends 3 prismctl job wait --group g
+"#,
+    );
+}
+
+#[test]
+#[long]
 fn a_group_wait_lists_already_finished_jobs() {
     Server::start().bash(
         r#"

@@ -4,7 +4,7 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use prism_api::{JobView, routes};
+use prism_api::{JobKind, JobView, routes};
 use prism_types::{Millis, Reason};
 use serde_json::Value;
 
@@ -100,6 +100,28 @@ async fn fetch_job(job: &str, server: Option<&Server>) -> Result<Value, Failure>
     }
 }
 
+/// The exit status that waiting for a finished job gives. A completed sweep may still lack a best beam.
+async fn final_exit(
+    job: &JobView,
+    server: Option<&Server>,
+    out: &CliOutput,
+) -> Result<Option<Exit>, Failure> {
+    let (id, exit) = (job.id.to_string(), exit_status(job.status));
+    if !job.status.is_final() || job.kind != JobKind::Sweep || exit != Exit::Ok {
+        return Ok(job.status.is_final().then_some(exit));
+    }
+    let judge = async |node: &Server| {
+        let sweep = node.call(routes::SweepGet.at(&*id)).await?;
+        Ok(crate::verb::sweep::exit_status(&sweep))
+    };
+    match server {
+        Some(server) => judge(server).await.map(Some),
+        None => local_runs::access(&id, RunAccess::Read, out, judge)
+            .await
+            .map(Some),
+    }
+}
+
 /// Keeps renewing a hold on the jobs, so that retention does not delete some while others are awaited. Never returns.
 async fn hold(ids: Vec<String>, server: Option<&Server>) -> CliResult {
     const PAUSE_MIN: Duration = Duration::from_millis(50);
@@ -176,8 +198,8 @@ impl JobWaiter<'_> {
         all.retain(|job| !known.contains(job.id.to_string().as_str()));
         let mut failed = 0;
         for job in &all {
-            let (mut view, exit) = (serde_json::json!(job), exit_status(job.status));
-            let exit = job.status.is_final().then_some(exit);
+            let mut view = serde_json::json!(job);
+            let exit = final_exit(job, self.server.filter(|_| !is_local), self.out).await?;
             let has_failed = exit.is_some_and(|exit| exit != Exit::Ok);
             failed += u64::from(has_failed);
             if has_failed && self.out.format != Format::Table {
@@ -305,9 +327,9 @@ impl JobWaiter<'_> {
             );
             let Ok(Ok(view)) = latest.await else { break };
             job.view = view;
-            let status = typed::<JobView>(&job.view)?.status;
-            job.exit = status.is_final().then(|| exit_status(status));
-            if !self.is_list && (status.is_final() || self.out.is_one_document()) {
+            let server = self.server.filter(|_| !job.is_local);
+            job.exit = final_exit(&typed(&job.view)?, server, self.out).await?;
+            if !self.is_list && (job.exit.is_some() || self.out.is_one_document()) {
                 print_job(&job.view, self.out)?;
             }
         }

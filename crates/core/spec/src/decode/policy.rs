@@ -12,7 +12,7 @@ pub(super) const UPDATE_FIELDS: &[Field] = fields! {
     /// How a new revision replaces the running one. Changing only these settings restarts nothing.
     "update" in [Workload] { type: "object", default: "see its fields", schema: object() }
     /// Command that runs once before a new revision starts, with the new image and without its `ENTRYPOINT`. A non-zero exit fails the rollout.
-    /// Restarts and rollbacks skip it.
+    /// Rollbacks skip it, and so do restarts once it has succeeded.
     "update.before" in [Workload] { type: "command", default: "none", schema: reference("Command") }
     /// Maximum number of replicas that a rollout may leave unready. If omitted and no extra instance fits, Prism replaces one at a time while others
     /// still serve.

@@ -48,11 +48,14 @@ const BLOG = "/workloads/blog";
 const settled = async () => (await server.api(`${BLOG}?wait=20s`)).spec;
 const SERVE = `echo "mode $MODE"; test "$MODE" != broken && exec /busybox httpd -f -p $PORT`;
 
+const inspected = new Set();
+
 /** Opens a form of the app's page, fills it in, and goes to the plan. */
 async function review(tab, section, fields) {
   await tab.follow(`Edit ${section}`);
   for (const [label, value] of Object.entries(fields)) await tab.fill(label, value);
-  if (section === "variables") await tab.inspect("edit-variables");
+  if (!inspected.has(section)) await tab.inspect(`edit-${section.replace(" ", "-")}`);
+  inspected.add(section);
   await tab.press("Review");
 }
 
@@ -81,7 +84,7 @@ browserTest("an app's settings are edited, and a broken edit is explained", asyn
 
   await tab.follow("Edit secrets");
   await tab.main.getByLabel("API_KEY").selectOption("Replace the value");
-  await tab.inspect("edit-secrets");
+  await tab.inspect("replace-secret");
   await tab.press("Review");
   await tab.see(".plan", "new value");
   await tab.fill("Value", "hunter22");

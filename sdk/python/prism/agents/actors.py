@@ -167,7 +167,7 @@ class Actor:
             return super().__getattribute__(name)
 
         def __setattr__(self, name: str, value: Any) -> None:
-            note_access(self, name)
+            note_access(self, name, assigns=True)
             super().__setattr__(name, value)
 
         def __delattr__(self, name: str) -> None:

@@ -63,7 +63,7 @@ class AttributeEdits:
         self.has_graph = False
         # The steps whose results carry changes, in order.
         self._carriers: dict[str, None] = {}
-        self._attributes = attributes
+        self.attributes = attributes
         self._fibers: dict[str, FiberChanges] = {}
         # A value may refer to the actor, so that comparing it reports an access.
         self._is_comparing = False
@@ -138,7 +138,7 @@ class AttributeEdits:
     def watching_graph(self, scope: Scope) -> Iterator[None]:
         """Refuse the changes of the nodes that run during the block."""
         with self._lock:
-            self._graphs.append(nodes := NodeChanges(self.actor, self._attributes, scope, self._note))
+            self._graphs.append(nodes := NodeChanges(self.actor, self.attributes, scope, self._note))
         try:
             yield
         finally:
@@ -150,7 +150,7 @@ class AttributeEdits:
         """Watch a block that may stash. A graph's task needs no watch: see `steps_to_keep`."""
         with self._comparing():
             if scope.path not in self._fibers and (scope.attempt or not scope.memo):
-                self._fibers[scope.path] = FiberChanges(self.actor, self._attributes)
+                self._fibers[scope.path] = FiberChanges(self.actor, self.attributes)
             return self._fibers.get(scope.path)
 
     def close_fiber(self, scope: Scope) -> None:
@@ -386,9 +386,11 @@ def _undoable(record: Json) -> list[str]:
     return [key for key, edit in record["edits"] if edit["kind"] in _UNDOABLE]
 
 
-def note_access(actor: object, name: str) -> None:
+def note_access(actor: object, name: str, *, assigns: bool = False) -> None:
     """Report that the calling code uses an attribute of an actor."""
     if name[:1] != "_" and (scope := known_scope()):
         edits = scope.session.attribute_edits
         if edits and edits.actor is actor:
             edits.access(name, scope)
+            if assigns:
+                edits.attributes.note_assignment(name)

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import sys
 from contextlib import suppress
 from functools import cached_property
-from typing import Any, ClassVar, NamedTuple, get_origin
+from typing import Any, NamedTuple
 
 from .._hints import bound_hints
+from .class_defaults import is_state, resolvable_hints, survives_saving
 from .saved_values import SavedValue, ValueUpdate, copy_of, encode
 from .session import Json
 from .snapshots import PointerSnapshot
@@ -30,14 +32,16 @@ class Attributes:
         # The JSON forms of the constructor's values, and of the class's mutable defaults.
         self._initial: Json = {}
         self._defaults: Json = {}
+        # The copies of those defaults that the program has not assigned, and the ones that serve as caches.
+        self._copies: Json = {}
+        self._caches: set[str] = set()
         for name in self._public():
             # Without `on_message`, the first call may still replace a value that cannot be saved.
             with suppress(*([] if has_handler and name not in saved else [TypeError])):
                 if has_handler or name not in saved:
                     self._initial[name] = self.stored(name)
         self._unsaved = set(self._public()) - {*saved, *self._initial}
-        if has_handler:
-            self._find_defaults()
+        self._find_defaults()
         for name in saved:
             self._rebuild(name, 0)
 
@@ -80,6 +84,10 @@ class Attributes:
             self._rebuild(name, loaded.unchanged_items(self._values.get(name)))
         self._reset()
 
+    def note_assignment(self, name: str) -> None:
+        """Note that the program assigns an attribute. After `+=`, it is still the same object."""
+        self._copies.pop(name, None)
+
     def snapshots(self, name: str) -> list[PointerSnapshot]:
         """Return the snapshots of an attribute from the start of the turn, if it is saved."""
         return self._loaded[name].snapshots() if name in self._loaded else []
@@ -93,17 +101,30 @@ class Attributes:
             default = getattr(self._class, name, None)
             if name[0] == "_" or name in self._values or type(default).__hash__ is not None:
                 continue
-            hint = self._hints.get(name)
-            if (hint or isinstance(default, (list, dict, set))) and ClassVar not in (hint, get_origin(hint)):
+            if is_state(default, hint := self._default_hint(name)):
                 with suppress(TypeError):  # A list of tools is a constant, not state.
                     stored = encode(hint or Any, default)
-                    self._values[name], self._defaults[name] = copy_of(default), stored
+                    self._copy_default(name)
+                    self._defaults[name] = stored
+
+    def _default_hint(self, name: str) -> Any:
+        try:
+            return self._hints.get(name)
+        except (NameError, AttributeError, TypeError):
+            if self._has_handler:
+                raise
+            # Released SDKs did not resolve the hints of a class that has only defaults.
+            self._hints = resolvable_hints(self._class)
+            return self._hints.get(name)
+
+    def _copy_default(self, name: str) -> None:
+        self._values[name] = self._copies[name] = copy_of(getattr(self._class, name))
 
     def _reset(self) -> None:
         """Give the attributes that are not saved their initial values."""
         for name in [name for name in (*self._initial, *self._defaults) if name not in self.saved]:
             if name in self._defaults:
-                self._values[name] = copy_of(getattr(self._class, name))
+                self._copy_default(name)
             else:
                 self._values[name] = SavedValue(self._hint(name)).load(self._initial[name], 0)
 
@@ -112,10 +133,9 @@ class Attributes:
 
     def _edit(self, name: str) -> ValueUpdate | None:
         if name not in self.saved:
-            stored = self.stored(name)
-            # An unchanged default stays out of the state, so that an upgrade can edit it.
-            is_default = name in self._defaults and not changes_between([name], self._defaults[name], stored)
-            return None if is_default else ValueUpdate([assignment([name], stored)], 0)
+            return (
+                None if self._stays_unsaved(name) else ValueUpdate([assignment([name], self.stored(name))], 0)
+            )
         loaded, value, saved = self._loaded[name], self._values[name], self.saved[name]
         if loaded.is_unchanged(value):
             return None
@@ -124,6 +144,31 @@ class Attributes:
         return ValueUpdate(
             changes_between([name], saved, loaded.keep_unknown_fields(value, self.stored(name))), 0
         )
+
+    def _stays_unsaved(self, name: str) -> bool:
+        """An unchanged default stays out of the state, so that an upgrade can edit it."""
+        if self._has_handler:
+            return name in self._defaults and self._equals_default(name)
+        if name not in self._copies or self._copies[name] is not self._values[name]:
+            return False
+        if name in self._caches:
+            return True
+        with suppress(TypeError, ValueError):
+            if self._equals_default(name):
+                return True
+        if survives_saving(self._hint(name), self._values[name]):
+            return False
+        # Released programs keep caches in class attributes, which saving would alter or refuse.
+        self._caches.add(name)
+        print(
+            f"prism: {self._class.__name__}.{name} is not saved, because its contents would not load "
+            "unchanged; give it a type hint that fits them, or `ClassVar` if it is not state",
+            file=sys.stderr,
+        )
+        return True
+
+    def _equals_default(self, name: str) -> bool:
+        return not changes_between([name], self._defaults[name], self.stored(name))
 
     def _rebuild(self, name: str, kept: int) -> None:
         if name not in self._loaded:

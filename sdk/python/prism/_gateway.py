@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import http.client
+import ipaddress
 import os
 import socket
 import ssl
@@ -51,6 +52,9 @@ class GatewayTransport:
         token = (token or os.environ.get("PRISM_TOKEN", "")).strip()
         if not (token and token.isascii() and token.isprintable()):
             raise UsageError("no valid token; set PRISM_TOKEN to one from `prismctl token create`")
+        is_exposed = self._url.scheme == "http" and not _is_loopback(self._url.hostname)
+        if is_exposed and os.environ.get("PRISM_CLEAR_TEXT") != "1":
+            raise UsageError(f"{self.address} is not encrypted; use https, or set PRISM_CLEAR_TEXT=1")
         self._headers = {"Authorization": f"Bearer {token}", "Content-Type": "application/json"}
         self._tls = None
         if self._url.scheme == "https":
@@ -129,3 +133,10 @@ class GatewayTransport:
         except BaseException:
             connection.close()
             raise
+
+
+def _is_loopback(host: str | None) -> bool:
+    try:
+        return host == "localhost" or ipaddress.ip_address(host or "").is_loopback
+    except ValueError:
+        return False

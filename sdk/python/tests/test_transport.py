@@ -8,6 +8,7 @@ import tempfile
 import threading
 import unittest
 from concurrent.futures import ThreadPoolExecutor
+from unittest import mock
 
 import prism
 from prism._dual import block
@@ -116,6 +117,24 @@ class ClosedIdleConnections(unittest.TestCase):
             list(pool.map(get, ["/together"] * 3))
         self.assertRaises(ConnectionError, get, "/")
         self.assertEqual(get("/"), b"")
+
+
+@mock.patch.dict("os.environ", PRISM_CLEAR_TEXT="")
+class ClearText(unittest.TestCase):
+    """Creating a session or a client sends nothing."""
+
+    def test_a_token_is_refused_for_another_machine(self):
+        for connect in Client, lambda api, token: Session.remote("main", api, token, None):
+            with self.assertRaisesRegex(prism.UsageError, "not encrypted.*PRISM_CLEAR_TEXT=1"):
+                connect("http://prism.invalid:8008", "token")
+
+    def test_loopback_and_https_need_no_permission(self):
+        for api in "http://localhost:1", "http://127.0.0.2:1", "http://[::1]:1", "https://prism.invalid":
+            self.assertTrue(Session.remote("main", api, "token", None).external)
+
+    def test_the_variable_allows_it(self):
+        with mock.patch.dict("os.environ", PRISM_CLEAR_TEXT="1"):
+            self.assertTrue(Session.remote("main", "http://prism.invalid:8008", "token", None).external)
 
 
 class DroppingHandler(http.server.BaseHTTPRequestHandler):

@@ -31,6 +31,7 @@ export interface ServerOptions {
 }
 
 export const PROXY_STATUSES = [429, 502, 503, 504];
+const LOOPBACK = /^(localhost|127(\.\d+){3}|\[::1\])$/;
 const POOL = { keepAlive: true, maxFreeSockets: 16 };
 // A server ends a long poll after 30 seconds.
 const SERVER_TIMEOUT_MS = 90_000;
@@ -92,6 +93,9 @@ export function server(options: ServerOptions, tokenCommand: string): Server {
     throw new UsageError(`invalid server address ${JSON.stringify(api)}; set PRISM_API to https://HOST:PORT`);
   }
   if (!/^[!-~]+$/.test(token)) throw new UsageError(`no valid token; set PRISM_TOKEN to one from \`${tokenCommand}\``);
+  if (url.protocol === "http:" && !LOOPBACK.test(url.hostname) && env.PRISM_CLEAR_TEXT !== "1") {
+    throw new UsageError(`${url.origin} is not encrypted; use https, or set PRISM_CLEAR_TEXT=1`);
+  }
   const http = url.protocol === "https:" ? process.getBuiltinModule("node:https") : process.getBuiltinModule("node:http");
   const agent: Agent = new http.Agent({ ...POOL, ...(ca && url.protocol === "https:" ? { ca: readFileSync(ca) } : {}) });
   const target = { agent, hostname: url.hostname.replace(/^\[|\]$/g, ""), port: url.port, timeout: SERVER_TIMEOUT_MS };

@@ -10,6 +10,7 @@ import { setImmediate } from "node:timers/promises";
 import * as prism from "../src/index.ts";
 import { connect, drive } from "../src/program.ts";
 import type { Response } from "../src/transport.ts";
+import { serverTransport } from "../src/transport.ts";
 
 interface Body {
   name: string;
@@ -109,4 +110,14 @@ test("an external agent sends its token, namespace and fence below the server's 
     "/base/api/v1/agents/a%2Fb/start?namespace=team Bearer secret",
     "/base/api/v1/agents/a%2Fb/complete?namespace=team&fence=2 Bearer secret",
   ]);
+});
+
+test("an external agent sends its token unencrypted only to loopback, unless PRISM_CLEAR_TEXT is 1", (context) => {
+  context.mock.property(process, "env", {});
+  // Creating a transport sends nothing.
+  const create = (api: string) => serverTransport("main", { api, token: "secret" }).close();
+  assert.throws(() => create("http://prism.invalid:8008"), /not encrypted.*PRISM_CLEAR_TEXT=1/);
+  for (const api of ["http://localhost:1", "http://127.0.0.2:1", "http://[::1]:1", "https://prism.invalid"]) create(api);
+  process.env.PRISM_CLEAR_TEXT = "1";
+  create("http://prism.invalid:8008");
 });

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import dataclasses
-import ipaddress
 import json
 import os
 import time
@@ -60,8 +59,6 @@ class Client:
         url = urlsplit(saved["api"])
         if url.scheme == "https" and not ca and (variable("PRISM_PIN") or saved.get("pin")):
             raise UsageError("Python cannot verify a key pin; set PRISM_CA to the cluster's root certificate")
-        if url.scheme == "http" and not _is_loopback(url.hostname) and variable("PRISM_CLEAR_TEXT") != "1":
-            raise UsageError(f"{saved['api']} is not encrypted; use https, or set PRISM_CLEAR_TEXT=1")
 
     def agent(self, name: str) -> RemoteAgent:
         """Return a handle for an agent. The first message or call to a new `TYPE/KEY` creates it."""
@@ -220,10 +217,3 @@ def _refusal(status: int, text: bytes) -> ApiError:
         return ApiError(reason, message, status, cause)
     kind = _NotAppliedError if outcome == "not_applied" else _RetryableError
     return kind(reason, message, status, cause)
-
-
-def _is_loopback(host: str | None) -> bool:
-    try:
-        return host == "localhost" or ipaddress.ip_address(host or "").is_loopback
-    except ValueError:
-        return False

@@ -3,14 +3,13 @@
 import type { IncomingMessage } from "node:http";
 import { setTimeout as delay } from "node:timers/promises";
 
-import { ApiError, PrismError, UsageError } from "../errors.ts";
+import { ApiError, PrismError } from "../errors.ts";
 import { PROXY_STATUSES, type Response, type Server, type ServerOptions, type ServerRequest } from "../transport.ts";
 import { parseError, readAll, server } from "../transport.ts";
 import { parse } from "../values.ts";
 
 /** The waits before each retry, which span a minute. */
 export const RETRY_DELAYS_MS = [0, 100, 500, 1000, 2000, 4000, 8000, 15_000, 15_000, 15_000];
-const LOOPBACK = /^(localhost|127(\.\d+){3}|\[::1\])$/;
 
 /** An error after which the same request may succeed. */
 class Outage extends ApiError {}
@@ -26,10 +25,6 @@ export class Gateway {
 
   constructor(options: ServerOptions) {
     this.#server = server(options, "prismctl token create NAME --role submitter");
-    const { protocol, hostname, origin } = this.#server.url;
-    if (protocol === "http:" && !LOOPBACK.test(hostname) && process.env.PRISM_CLEAR_TEXT !== "1") {
-      throw new UsageError(`${origin} is not encrypted; use https, or set PRISM_CLEAR_TEXT=1`);
-    }
   }
 
   /** Returns the decoded response. A request with a body needs an idempotency key. */

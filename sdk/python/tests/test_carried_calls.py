@@ -65,14 +65,14 @@ class Cases:
 
         self.pay = pay
 
-    def start(self):
-        case = self
+    def start(self, decorator=prism.on_message):
+        case, self.subject = self, None if decorator is prism.on_message else "answer"
 
         class Chat(prism.Actor):
             saved: Any = None
             paid: list[str] = []  # noqa: RUF012
 
-            @prism.on_message
+            @decorator
             async def answer(self, text: str) -> None:
                 case.actor = self
                 if text == "status":
@@ -91,7 +91,7 @@ class Cases:
     def say(self, text, response, state="COMPLETED"):
         self.model.load([response])
         self.runner.crash_at("deliver")
-        self.agent.send(text)
+        self.agent.send({"text": text} if self.subject else text, subject=self.subject)
         self.runner.advance("1h")
         self.assertEqual((self.agent.state, self.agent.turns[-1].state), ("WAITING", state))
 
@@ -112,6 +112,16 @@ class Cases:
         self.check_runs_once("receipt-1")
         self.assertNotIn("$prism", self.model.requests[-1].body)
         self.assertEqual(self.actor.paid, ["book"])
+        self.say("buy again", CALL)
+        self.say("yes", ANSWER)
+        self.assertEqual(self.payments, 2)
+
+    def test_a_failed_method_does_not_repeat_the_call(self):
+        self.start(prism.method)
+        self.say("yes", REFUSAL, "FAILED")
+        self.say("yes", ANSWER)
+        self.assertEqual((self.payments, self.actor.paid), (1, ["book"]))
+        self.assertEqual(self.tool_results(), ["receipt-1"])
         self.say("buy again", CALL)
         self.say("yes", ANSWER)
         self.assertEqual(self.payments, 2)
@@ -246,7 +256,7 @@ class Limits(unittest.TestCase):
         for call in "abcde":
             memo = calls.memo(call, call, "")
             memo.remember(f"{call}/tool", {"state": "COMPLETED", "result": "x" * 1_000_000})
-        states = [it["steps"]["/tool"]["state"] for it in calls.after_turn(rolled_back=True)]
+        states = [it["steps"]["/tool"]["state"] for it in calls.after_turn(has_failed=True)]
         self.assertEqual(states, ["FAILED", *["COMPLETED"] * 4])
 
 

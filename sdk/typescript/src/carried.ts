@@ -1,4 +1,4 @@
-// Keeps the outcomes of tool calls that a failed turn has run, and that its rollback makes pending again.
+// Keeps the outcomes of tool calls that a failed turn has run, and that the history may still list as pending.
 //
 // A call is carried over if no model requested it in the turn that runs it, as when it waited for an approval.
 
@@ -137,11 +137,11 @@ export class CarriedCalls {
     }
   }
 
-  /** Returns the additions to the stash that ends the turn. */
-  update(turn: number, rollsBack: boolean): CallsUpdate {
+  /** Returns the additions to the stash that ends the turn. A method can fail before it updates its history. */
+  update(turn: number, rollsBack: boolean, hasFailed = rollsBack): CallsUpdate {
     const pending = this.#pending.update(turn, rollsBack);
     const unused = this.#kept.filter((entry) => !this.#hasRun(entry));
-    const kept = rollsBack
+    const kept = hasFailed
       ? withinLimits([...unused, ...this.#ran.filter(({ steps }) => Object.keys(steps).length > 0)])
       : unused.filter(({ call }) => !this.#requested.has(call));
     const [path, value] = [[STATE_KEY], kept as unknown as Json];

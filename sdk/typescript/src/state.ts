@@ -1,9 +1,9 @@
 // Saves and restores an actor's state. Journals hold the form of its stash, `{state, known}`.
 
 import { type Change, changesBetween } from "./changes.ts";
-import { UsageError } from "./errors.ts";
+import { UsageError, ValueError } from "./errors.ts";
 import { type Snapshot, load, update } from "./snapshot.ts";
-import { type Json, decode, encode } from "./values.ts";
+import { type Json, VALUE_BYTES_MAX, decode, encode, jsonBytes } from "./values.ts";
 
 /** `known` lists the properties that `init` returned, so that one which a method deleted stays deleted. */
 type Stored = { state: Json; known: string[] };
@@ -23,6 +23,8 @@ export class ActorState {
   readonly #known: string[];
   #stored: Stored | undefined;
   #snapshot: Snapshot;
+  /** The state at the end of the last turn. */
+  #committed: Json;
 
   constructor(initial: object, stash: Json | undefined) {
     if (Object.getPrototypeOf(initial) !== Object.prototype) throw new UsageError("the state of an actor must be a plain object");
@@ -32,6 +34,7 @@ export class ActorState {
     const added = Object.entries(initial).filter(([key]) => !stored?.known.includes(key));
     const merged = () => ({ ...Object.fromEntries(added), ...(stored && (decode(stored.state) as object)) });
     this.#snapshot = load(stored && added.length === 0 ? stored.state : encode(merged(), "state"));
+    this.#committed = this.#snapshot.json;
   }
 
   /** The object that methods change. */
@@ -48,6 +51,7 @@ export class ActorState {
     const commit = () => {
       this.#stored = state;
       this.#snapshot = snapshot;
+      this.#committed = snapshot.json;
     };
     const hasChanged = changesBetween(["state"], this.#snapshot.json, snapshot.json).length > 0;
     return { state, changes, hasChanged, commit };
@@ -63,8 +67,15 @@ export class ActorState {
     }
   }
 
-  /** Returns to the end of the last turn. */
-  rollBack(): void {
-    this.#snapshot = load(this.#snapshot.json);
+  /** Returns the current state for `rollBack`. Throws `ValueError` if Prism could not store it. */
+  savepoint(): Json {
+    const { json } = update(this.value, this.#snapshot, "state");
+    if (jsonBytes(json) > VALUE_BYTES_MAX) throw new ValueError("state", "exceeds 16 MiB; keep large data in a file");
+    return json;
+  }
+
+  /** Returns to a savepoint of this turn, or else to the end of the last turn. */
+  rollBack(savepoint = this.#committed): void {
+    this.#snapshot = load(savepoint);
   }
 }

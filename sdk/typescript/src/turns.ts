@@ -48,6 +48,8 @@ export class TurnLoop {
   readonly #carried: CarriedCalls;
   readonly #methods: Map<string, Method>;
   readonly #onMessage: Method | undefined;
+  /** The state at the time of the open turn's reply, if a success was sent before the turn's end. */
+  #confirmed: Json | undefined;
 
   constructor(initial: object, { writers, readers, onMessage }: ActorCode) {
     const parent = currentScope();
@@ -93,13 +95,15 @@ export class TurnLoop {
     };
     const endRefused = (rollsBack: boolean) => (error: unknown) => {
       if (!(error instanceof ValueError || error instanceof ApiError || error === edits.refusal?.error)) throw error;
+      // Work that outlasts the reply must not undo the changes that the caller already relies on.
+      if (this.#confirmed !== undefined && !atomic) this.#state.rollBack(this.#confirmed);
       return end(this.#failure(message, error), rollsBack);
     };
     await end(outcome, atomic && "error" in outcome)
       // If only the result was refused, a method still keeps its changes.
       .catch(endRefused(atomic))
       .catch(endRefused(true));
-    scope.turn = scope.onExhausted = undefined;
+    scope.turn = scope.onExhausted = this.#confirmed = undefined;
   }
 
   async #call(method: Method | undefined, message: Message, edits: TurnEdits): Promise<TurnOutcome> {
@@ -128,8 +132,9 @@ export class TurnLoop {
     // A method's caller does not wait for the work that the method left running, unless Prism may yet refuse an adoption.
     if (message.call && (!hasTurns || (!atomic && !this.#scope.turn?.mayAdopt && openWork(this.#scope)))) {
       // A state that cannot be saved must not look like a success.
-      if (!rollsBack) this.#state.update();
+      const savepoint = rollsBack ? undefined : this.#state.savepoint();
       await ("error" in outcome ? replyError(message, outcome.error.message) : reply(message, outcome.result));
+      if ("result" in outcome) this.#confirmed = savepoint;
     }
     let update: StateUpdate | undefined;
     let carried: ReturnType<CarriedCalls["update"]> | undefined;
@@ -139,7 +144,7 @@ export class TurnLoop {
       if (edits.refusal && !rollsBack) throw edits.refusal.error;
       if (rollsBack) this.#state.rollBack();
       update = this.#state.update();
-      carried = this.#carried.update(this.#scope.stash + 1, rollsBack);
+      carried = this.#carried.update(this.#scope.stash + 1, rollsBack, "error" in outcome);
       const state = { ...(update.state as Record<string, Json>), ...carried.fields };
       const changes = update.changes?.concat(carried.changes);
       // Prism refuses to replace a changed state with a fork's.

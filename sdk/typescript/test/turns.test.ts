@@ -93,6 +93,32 @@ test("a method's caller does not wait for the work that the method left running"
   assert.equal(main.turns[0]?.state, "COMPLETED");
 });
 
+const review = step("review", () => approval("Continue?"));
+const eager = actor("eager", {
+  init: () => ({ items: [] as unknown[] }),
+  methods: {
+    start({ items }, how: string) {
+      items.push(how === "huge now" ? "x".repeat(17 << 20) : how);
+      void review().then(() => items.push(how === "huge later" ? "x".repeat(17 << 20) : new URL("http://localhost")));
+    },
+  },
+  readOnly: { items: ({ items }) => items },
+});
+
+test("the changes that an early reply has confirmed survive work that spoils the state", async (context) => {
+  const main = newRunner(context).start(eager);
+  for (const how of ["huge later", "unsaveable later"]) {
+    await main.call("start", how);
+    await main.approve();
+    await main.replay();
+  }
+  assert.deepEqual([await main.call("items"), main.turns.map(({ state }) => state)], [["huge later", "unsaveable later"], ["FAILED", "FAILED"]]);
+});
+
+test("a state that is too large gets no early success", async (context) => {
+  await assert.rejects(newRunner(context).start(eager).call("start", "huge now"), /16 MiB/);
+});
+
 test("a turn sends only its changes", async (context) => {
   const stashes = intercept(context);
   const main = newRunner(context).start(notes);

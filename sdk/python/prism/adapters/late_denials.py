@@ -20,7 +20,7 @@ Position = TypeVar("Position")
 # Selects the part of a tool step's result that is meant for the model. `None` stands for no such part.
 Render = Callable[[Any], object]
 
-_HAS_RUN = "This call already ran in an earlier turn that failed. A later denial did not undo it."
+_HAS_RUN = "This call already ran in an earlier turn that failed. No denial can undo it."
 _MAY_HAVE_RUN = (
     "This call may have run in an earlier turn that an operator skipped. A later denial did not undo it."
 )

@@ -335,7 +335,7 @@ class LocalStep:
 
     def _failure(self, attempt: Attempt, error: BaseException, *, retry: bool) -> Json:
         # Only carried-over calls need the distinction, and released programs expect the base class's name.
-        if isinstance(error, UnrecordableResult) and not self._session.carried_calls:
+        if isinstance(error, UnrecordableResult) and not (self._session.has_handler or CALL_MEMO.get()):
             error = PermanentError(*error.args)
         failure: Json = {"message": describe(error), "retry": retry}
         # An invalid delay may be the reason that Prism has refused the first outcome.

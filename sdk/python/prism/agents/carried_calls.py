@@ -1,4 +1,4 @@
-"""Keeps the outcomes of tool calls that a failed turn has run, and that its rollback makes pending again.
+"""Keeps the outcomes of tool calls that a failed turn has run, and that the history may list as pending.
 
 A call is carried over if no model requested it in the turn that runs it, as when it waited for an approval.
 """
@@ -139,10 +139,10 @@ class CarriedCalls:
             chain += [it for it in inner if it is not None and it not in chain]
         self._fatal = {it.step for it in chain if isinstance(it, StepFailed)}
 
-    def after_turn(self, *, rolled_back: bool) -> list[Json]:
-        """Return the calls to keep for later turns."""
+    def after_turn(self, *, has_failed: bool) -> list[Json]:
+        """Return the calls to keep for later turns. A method can fail before it updates its history."""
         kept = [it for it in self.kept if _key(it) not in self._ran]
-        if not rolled_back:
+        if not has_failed:
             return [it for it in kept if it["call"] not in self._requested]
         for (call, arguments), steps in self._ran.items():
             steps = {key: after_fatal(it) if it["name"] in self._fatal else it for key, it in steps.items()}

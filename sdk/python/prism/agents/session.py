@@ -112,6 +112,8 @@ class Session:
         self.turn_listeners: list[Callable[[bool], None]] | None = None
         self.attribute_edits: AttributeEdits | None = None
         self.carried_calls: CarriedCalls | None = None
+        # Whether the program is an actor with an `on_message` method.
+        self.has_handler = False
         # The unfinished work outside Prism, by key. Each has a `note` and a `fiber`.
         self.outside_work: dict[str, Json] = {}
         # The objects that adapters keep for the life of this run.

@@ -68,6 +68,7 @@ class TurnLoop:
         saved = parent.session.started["stashes"].get(self._scope.path) or {"number": 0, "state": {}}
         self._scope.stash = self._scope.generation = saved["number"]
         session = parent.session
+        session.has_handler = self._handler is not None
         steps = (*session.history.sequences, *session.history.open)
         session.journal = JournalUsage(steps, session.started["stashes"])
         state = dict(saved["state"])
@@ -90,7 +91,7 @@ class TurnLoop:
     async def _turn(self, message: Message, is_task: bool) -> None:
         exposed = self._methods.get(message.subject or "", self._handler)
         self._scope.session.turn_listeners = [] if exposed and exposed.takes_messages else None
-        self._scope.session.carried_calls = self._carried if self._handler else None
+        self._scope.session.carried_calls = self._carried
         try:
             outcome = {"result": await self._call(exposed, message, is_task)}
         except Exception as error:
@@ -178,7 +179,7 @@ class TurnLoop:
         for listener in self._scope.session.turn_listeners or ():
             listener("error" not in outcome)
         rolled_back = self._is_atomic() and "error" in outcome
-        kept = self._carried.after_turn(rolled_back=rolled_back)
+        kept = self._carried.after_turn(has_failed="error" in outcome)
         pending = self._carried.pending.after_turn(rolled_back=rolled_back)
         undone = self._edits.undone_after_turn(rolled_back=rolled_back) if self._edits else self._undone
         reserved: Json = {STATE_KEY: kept, UNDONE_KEY: undone}

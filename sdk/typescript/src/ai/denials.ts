@@ -7,7 +7,7 @@ import type { CarriedCalls } from "../carried.ts";
 import { withoutEdits } from "../edits.ts";
 import type { StepOutcome } from "../wire.ts";
 
-const HAS_RUN = "This call already ran in an earlier turn that failed. A later denial did not undo it.";
+const HAS_RUN = "This call already ran in an earlier turn that failed. No denial can undo it.";
 const MAY_HAVE_RUN = "This call may have run in an earlier turn that an operator skipped. A later denial did not undo it.";
 // A large result may be the reason why the provider refused the failed turn's request.
 const OUTCOME_CHARS_MAX = 4000;

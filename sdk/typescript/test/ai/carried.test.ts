@@ -11,7 +11,7 @@ import { type Scripted, setUp } from "./model.ts";
 const [CALL, REFUSAL, ANSWER] = [{ calls: [{ tool: "pay", item: "book", id: "reused" }] }, { status: 400 }, { text: "Done" }];
 const deliver = step("deliver", () => null);
 
-async function start(context: TestContext, { streams = false, ownStep = false, changesState = false } = {}) {
+async function start(context: TestContext, { streams = false, ownStep = false, changesState = false, isMethod = false } = {}) {
   const { runner, model, requests, load } = await setUp(context);
   const bank = { payments: 0, error: undefined as Error | undefined, during: (): unknown => null };
   const charge = () => {
@@ -23,26 +23,24 @@ async function start(context: TestContext, { streams = false, ownStep = false, c
   const recorded = step("charge", charge);
   const pay = tool({ inputSchema: z.object({ item: z.string() }), needsApproval: true, execute: async () => (ownStep ? recorded() : charge()) });
   const tools = { pay: ownStep ? withPolicy(pay, false) : pay };
-  const chat = runner.start(
-    actor("chat", {
-      init: () => ({ messages: [] as ModelMessage[], approvalId: "", paid: 0 }),
-      async onMessage(state, text: string) {
-        if (text === "status") return;
-        if (changesState) bank.during = () => state.paid++;
-        const approval = { type: "tool-approval-response", approvalId: state.approvalId, approved: text === "yes" } as const;
-        if (text === "yes" || text === "no") state.messages.push({ role: "tool", content: [approval] });
-        else state.messages = [{ role: "user", content: text }];
-        try {
-          const options = { model, tools, messages: state.messages };
-          const result = streams ? streamText(options) : await generateText(options);
-          for (const part of await result.content) if (part.type === "tool-approval-request") state.approvalId = part.approvalId;
-          state.messages.push(...(await result.response).messages);
-        } finally {
-          await deliver();
-        }
-      },
-    }),
-  );
+  const init = () => ({ messages: [] as ModelMessage[], approvalId: "", paid: 0 });
+  const onMessage = async (state: ReturnType<typeof init>, text: string) => {
+    if (text === "status") return;
+    if (changesState) bank.during = () => state.paid++;
+    const approval = { type: "tool-approval-response", approvalId: state.approvalId, approved: text === "yes" } as const;
+    const isDecision = text === "yes" || text === "no";
+    const messages: ModelMessage[] = isDecision ? [...state.messages, { role: "tool", content: [approval] }] : [{ role: "user", content: text }];
+    try {
+      const options = { model, tools, messages };
+      const result = streams ? streamText(options) : await generateText(options);
+      for (const part of await result.content) if (part.type === "tool-approval-request") state.approvalId = part.approvalId;
+      state.messages = [...messages, ...(await result.response).messages];
+    } finally {
+      await deliver();
+    }
+  };
+  // A method may have the handler's name.
+  const chat = isMethod ? runner.start(actor("chat", { init, methods: { onMessage } })) : runner.start(actor("chat", { init, onMessage }));
   /** Each turn is replayed. */
   const say = async (text: string, response: Scripted, state = "COMPLETED") => {
     load([response]);
@@ -63,7 +61,7 @@ async function start(context: TestContext, { streams = false, ownStep = false, c
   return { bank, say, chat, skipApproval };
 }
 
-for (const options of [{}, { streams: true }, { ownStep: true }]) {
+for (const options of [{}, { streams: true }, { ownStep: true }, { isMethod: true }]) {
   test(`a later approval gets the result of a failed turn's call, with ${JSON.stringify(options)}`, async (context) => {
     const { bank, say } = await start(context, options);
     await say("yes", REFUSAL, "FAILED");

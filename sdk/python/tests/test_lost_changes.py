@@ -2,6 +2,7 @@
 
 import asyncio
 import http.client
+import json
 import sqlite3
 import tempfile
 import unittest
@@ -39,6 +40,43 @@ class Client:
 @dataclass
 class Cache:
     """Has no declared fields, so that its entry does not identify a step."""
+
+
+class MaskingAgent(MemoryAgent):
+    """Returns recorded results as older versions stored them, with asterisks for the secret."""
+
+    def serve(self, call, request):
+        if call == "finish":
+            request = json.loads(json.dumps(request).replace("a-secret", "***"))
+        return super().serve(call, request)
+
+
+class MaskedChanges(unittest.TestCase):
+    def test_a_replay_stops_instead_of_using_another_value(self):
+        @prism.step
+        def log_in(session):
+            session[0:1] = ["a-secret"]
+
+        @prism.step
+        def refresh(session):
+            session["token"] = "a-secret"
+
+        for main in lambda: log_in([]), lambda: refresh({}), lambda: refresh({"token": "old"}):
+            (agent := MaskingAgent()).run(main)
+            self.assertRaisesRegex(Stopped, "made to `session`.* masked a secret", agent.run, main)
+
+    def test_other_code_may_supply_the_secret(self):
+        @prism.step
+        def refresh(session):
+            session["token"] = "a-secret"
+
+        def main():
+            refresh(session := {})
+            session["token"] = "a-secret"
+            return session
+
+        agent = MaskingAgent()
+        self.assertEqual([agent.run(main), agent.run(main)], [{"token": "a-secret"}] * 2)
 
 
 class CachedObjects(unittest.TestCase):

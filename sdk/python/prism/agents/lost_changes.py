@@ -41,6 +41,8 @@ class LostChange(NamedTuple):
     cause: str
     # The entry when the step returned in the replay.
     found: Any
+    # For a masked change, the checksum of its edit before the masking.
+    checksum: str | None = None
 
     def entry(self) -> Any:
         """Return the entry's current value."""
@@ -49,6 +51,10 @@ class LostChange(NamedTuple):
     def is_present(self) -> bool:
         """Return whether the entry has the contents that it had in the first run."""
         entry = self.entry()
+        if self.checksum:
+            with suppress(Exception):  # Serializers are the program's code.
+                return digest([dump(self.path), dump(entry)])[:8] == self.checksum
+            return False
         # A type alone does not tell the step's object from the one that it replaced.
         if self.old == self.new == type(entry).__name__ and entry is self.found:
             return False

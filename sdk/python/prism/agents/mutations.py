@@ -38,6 +38,7 @@ _ORDER, _ALIAS = "order", "alias"
 _DIFFERS = "its contents differ from those that the step saw"
 _UNCONFIRMED = "the process stopped before the step returned, while other code used the same entry"
 _REPLACED = "it replaced a connection, and the older one may have other settings"
+_MASKED = "an older version of Prism masked a secret in it"
 _OVERWRITTEN = "other code changed the same entry before the step returned"
 
 
@@ -240,7 +241,7 @@ class Mutations:
             path, *value = map(load, edit)
             # A masked token must not replace a real one. A list needs the item to keep its positions.
             if digest(edit)[:8] != checksum:
-                self._warn(path[0], "Prism masked a secret in it")
+                self._expect(path, UNKNOWN, _MASKED, UNKNOWN, checksum)
                 is_masked = True
                 if old in (_ORDER, _ALIAS) or not isinstance(path[-1], int):
                     continue
@@ -262,7 +263,8 @@ class Mutations:
                 if self._is_checked and self._OWNS_CHANGES and not is_removal:
                     self._expect(path, UNKNOWN, _OVERWRITTEN, UNKNOWN)
             checked.append((path, value))
-        aliases = [] if is_masked else aliases
+        while is_masked and aliases:
+            self._expect(aliases.pop().path, UNKNOWN, _MASKED, UNKNOWN)
         originals = self._originals(aliases)
         for path, value in checked:
             assign(self.arguments, path, *value, exact=bool(aliases))
@@ -294,10 +296,12 @@ class Mutations:
             elif old != _ALIAS and (path != newer or self._is_checked):  # Older SDKs wrote no such record.
                 self._expect(path, summarize(value), _DIFFERS)
 
-    def _expect(self, path: Path, new: str, cause: str, old: str | None = None) -> None:
+    def _expect(
+        self, path: Path, new: str, cause: str, old: str | None = None, checksum: str | None = None
+    ) -> None:
         found = find(self.arguments, path)
         self.missing[path] = LostChange(
-            self.step, self.arguments, path, old or summarize(found), new, cause, found
+            self.step, self.arguments, path, old or summarize(found), new, cause, found, checksum
         )
 
     def close(self) -> None:

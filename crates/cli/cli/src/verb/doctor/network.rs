@@ -25,7 +25,7 @@ fn tun(path: &str) -> Capability {
         Ok(_) => Ok(format!("{path} can be opened")),
         Err(e) => Err(format!("{path}: {e}")),
     };
-    let lost = "jobs and sandboxes cannot use `network` or `publish`; /dev/net/tun must exist with mode 0666 (in Docker, add --device /dev/net/tun; in Kubernetes, mount it from the node)";
+    let lost = "jobs, sandboxes and agents cannot use `network`, `publish` or `model_apis`; /dev/net/tun must exist with mode 0666 (in Docker, add --device /dev/net/tun; in Kubernetes, mount it from the node)";
     optional("tun-device", found, lost)
 }
 

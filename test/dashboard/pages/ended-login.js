@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 
-import { browserTest, server } from "../support/fixture.js";
+import { browserTest, cleanUp, server } from "../support/fixture.js";
 import { resources } from "../support/server.js";
 
 /** Opens a page with a new token, revokes it once `ready` shows, and returns the statuses that followed. */
@@ -30,7 +30,7 @@ browserTest("a revoked login stops a log without looking like an outage", async 
   await tab.see(".log-status", "Log in");
   assert.doesNotMatch(await statuses(), /Reconnecting|Waiting|Finished/);
   await tab.inspect("logged-out-log");
-  await server.api("/workloads/ticker", undefined, "DELETE");
+  await cleanUp(tab, "/workloads/ticker");
 }, { loggedIn: false });
 
 browserTest("a revoked login stops a terminal, which continues after a login in another tab", async (tab) => {
@@ -46,5 +46,5 @@ browserTest("a revoked login stops a terminal, which continues after a login in 
   await other.getByRole("button", { name: "Log in" }).click();
   await tab.see("#terminal[data-state=connected]");
   assert.ok(await tab.page.locator("#outdated").isHidden());
-  await server.api(`/sandboxes/${id}`, undefined, "DELETE");
+  await cleanUp(tab, `/sandboxes/${id}`);
 }, { loggedIn: false });

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 
-import { browserTest, server } from "../support/fixture.js";
+import { browserTest, cleanUp, server } from "../support/fixture.js";
 import { commit, serveGit } from "../support/git.js";
 import { loadBusybox } from "../support/image.js";
 import { resources } from "../support/server.js";
@@ -127,5 +127,5 @@ browserTest("a new user deploys from Git, sets a secret and a host name, breaks 
   await breakAndRollBack(tab);
   await restore(tab);
   assert.doesNotMatch(server.log + JSON.stringify(await server.api("/events?limit=1000")), /hunter/);
-  await server.api("/workloads/notebook?volumes=true", undefined, "DELETE");
+  await cleanUp(tab, "/workloads/notebook?volumes=true");
 });

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 
-import { browserTest, server } from "../support/fixture.js";
+import { browserTest, cleanUp, server } from "../support/fixture.js";
 import { resources } from "../support/server.js";
 
 browserTest("the search box finds several kinds of work by part of the name", async (tab) => {
@@ -17,7 +17,7 @@ browserTest("the search box finds several kinds of work by part of the name", as
   await tab.inspect("search");
   await tab.follow("nightly-needle");
   await tab.confirm("Delete");
-  await server.api("/agents/needle", undefined, "DELETE");
+  await cleanUp(tab, "/agents/needle");
 });
 
 browserTest("a filter that the API refuses keeps the list and says why", async (tab) => {

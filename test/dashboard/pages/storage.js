@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 
-import { browserTest, server } from "../support/fixture.js";
+import { browserTest, cleanUp, server } from "../support/fixture.js";
 import { commit, serveGit } from "../support/git.js";
 import { loadBusybox } from "../support/image.js";
 import { resources } from "../support/server.js";
@@ -81,7 +81,7 @@ browserTest("a failed deploy shows its log and can be edited, and no deploy repl
   tab.expectError(/status of 409/);
   await tab.press("Deploy");
   await tab.see("[role=alert]", "already exists");
-  await server.api("/workloads/faulty", undefined, "DELETE");
+  await cleanUp(tab, "/workloads/faulty");
 });
 
 browserTest("an app is redeployed at its latest commit, and a missing access token is asked for", async (tab) => {
@@ -114,7 +114,7 @@ browserTest("an app is redeployed at its latest commit, and a missing access tok
   const third = commit(repository, { Dockerfile, version: "3" });
   await tab.button("Redeploy").click();
   await tab.see("#summary", third);
-  await server.api("/workloads/memo", undefined, "DELETE");
+  await cleanUp(tab, "/workloads/memo");
 });
 
 browserTest("a volume's backup schedule is set, changed and removed", async (tab) => {
@@ -144,5 +144,5 @@ browserTest("a volume's backup schedule is set, changed and removed", async (tab
   await tab.open("/ui/volumes/repositories");
   await tab.press("Check");
   await tab.row("main").getByText("Passed").waitFor();
-  await server.api("/volumes/ledger", undefined, "DELETE");
+  await cleanUp(tab, "/volumes/ledger");
 });

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 
-import { browserTest, MARKUP, server } from "../support/fixture.js";
+import { browserTest, cleanUp, MARKUP, server } from "../support/fixture.js";
 import { loadBusybox } from "../support/image.js";
 import { resources } from "../support/server.js";
 
@@ -100,7 +100,7 @@ browserTest("an app's settings are edited, and a broken edit is explained", asyn
   assert.doesNotMatch((await tab.page.content()) + server.log + JSON.stringify(await server.api("/events?kind=audit&limit=1000")), /hunter2/);
   await tab.press("Keep the running values");
   assert.equal((await server.api("/apps/blog")).settings.env.MODE, "first");
-  await server.api(`${BLOG}?volumes=true`, undefined, "DELETE");
+  await cleanUp(tab, `${BLOG}?volumes=true`);
 });
 
 browserTest("without JavaScript, an edit keeps other values and yields to a newer change", async (tab) => {
@@ -117,7 +117,7 @@ browserTest("without JavaScript, an edit keeps other values and yields to a newe
   await tab.press("Review");
   await tab.press("Apply");
   assert.deepEqual((await server.api("/workloads/notes")).spec.env, { ...env, MINE: "two\nlines", THEIRS: "new" });
-  await server.api("/workloads/notes", undefined, "DELETE");
+  await cleanUp(tab, "/workloads/notes");
 }, { javaScriptEnabled: false });
 
 browserTest("an edit that abandons a volume's data needs consent", async (tab) => {
@@ -133,5 +133,5 @@ browserTest("an edit that abandons a volume's data needs consent", async (tab) =
   await tab.main.getByLabel("Accept the data loss").check();
   await tab.press("Apply");
   await tab.see("#volumes-section", "ledger-data");
-  await server.api("/workloads/ledger?volumes=true", undefined, "DELETE");
+  await cleanUp(tab, "/workloads/ledger?volumes=true");
 });

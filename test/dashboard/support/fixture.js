@@ -34,6 +34,12 @@ after(async () => {
   await server.stop();
 });
 
+/** Deletes a test's resource. The page closes first, because a live update of it would fail. */
+export async function cleanUp(tab, route) {
+  await tab.page.close();
+  await server.api(route, undefined, "DELETE");
+}
+
 /** Declares a test. It goes through the proxy unless `direct` is set, so a URL without the base path fails it. */
 export function browserTest(name, body, { direct = false, loggedIn = true, ...contextOptions } = {}) {
   test(name, async (t) => {

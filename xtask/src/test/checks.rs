@@ -8,7 +8,7 @@ use anyhow::{Context, Result};
 use super::build::TARGETS;
 use super::outcome::Outcome;
 use super::session::{BUILD_TIMEOUT, Session};
-use super::tools::Needs;
+use super::tools::{HostView, Needs};
 use crate::repo::lints_in_build;
 use crate::tidy;
 
@@ -79,7 +79,10 @@ pub fn dashboard(session: &Session<'_>) -> Result<Outcome> {
     command
         .env("PRISM_BIN_DIR", &session.built()?.binaries)
         .env("TMPDIR", session.directory()?);
-    (session.slots).run(|| session.check_with("dashboard", TOOLS, &command))
+    // All browser tests share one process, which can outlast the limit of a single test.
+    let limit = Duration::from_mins(50);
+    let check = |view: &HostView| session.check_within(&mut view.confine(&command), limit);
+    (session.slots).run(|| session.with_tools("dashboard", 1, &Needs::of(TOOLS)?, check))
 }
 
 /// Builds the API documentation, denying warnings.

@@ -138,7 +138,12 @@ impl<'a> Session<'a> {
 
     /// Runs a command whose exit status is the result.
     pub fn check(&self, command: &mut Command) -> Result<Outcome> {
-        let ended = self.run(command)?;
+        self.check_within(command, TEST_TIMEOUT)
+    }
+
+    /// Like [`Self::check`], killing the command after `limit`.
+    pub fn check_within(&self, command: &mut Command, limit: Duration) -> Result<Outcome> {
+        let ended = self.run_within(command, limit)?;
         Ok(Outcome {
             counts: Counts::parse(&ended.output),
             ok: ended.ok,

@@ -7,6 +7,7 @@ mod watches;
 
 use std::future::Future;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 
@@ -102,6 +103,20 @@ async fn lead(store: &TestedStore) -> prism_types::Fence {
 async fn put(store: &TestedStore, fence: prism_types::Fence, key: &str, value: &str) -> Revision {
     let batch = Batch::new().put(key, Bytes::copy_from_slice(value.as_bytes()));
     store.commit(fence, batch).await.expect("the batch commits")
+}
+
+/// Waits until the history starts at `oldest` or later. A flush pins its revision, which delays compaction.
+async fn wait_for_oldest(store: &TestedStore, oldest: Revision, should_compact: bool) {
+    let wait = async {
+        while store.status().oldest < oldest {
+            if should_compact {
+                store.compact(oldest).await.expect("the store compacts");
+            }
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+    };
+    let waited = tokio::time::timeout(Duration::from_mins(1), wait).await;
+    assert!(waited.is_ok(), "the history still starts before {oldest:?}");
 }
 
 async fn read(store: &TestedStore, key: &str, at: Option<Revision>) -> Option<String> {

@@ -19,6 +19,9 @@ use serde_json::{Value, json};
 
 every_test!(group(cluster));
 
+/// Of two servers, either one's stall costs the leader its term, and `join-token` cannot be retried.
+const PATIENT_ELECTIONS: &str = "--election-timeout=3s";
+
 fn status(server: &Server) -> Value {
     let response = server.api().try_send("GET", "/api/v1/ca", &[], b"");
     let response = response.ok().filter(|a| a.status == 200);
@@ -33,7 +36,8 @@ fn pending_members(server: &Server) -> Option<Vec<String>> {
     Some(names.collect())
 }
 
-/// Submits small jobs until `stop` is set, and returns the IDs of the acknowledged ones.
+/// Submits small jobs until `stop` is set, and returns the IDs of the acknowledged ones. A failed test
+/// never sets it, so the number of jobs is bounded too.
 fn load(server: &Server, stop: &AtomicBool) -> Vec<String> {
     let mut all = Vec::new();
     let spec = json!({
@@ -41,7 +45,7 @@ fn load(server: &Server, stop: &AtomicBool) -> Vec<String> {
         "resources": {"cpu": "50m", "memory": "16Mi"},
     });
     let headers = [("content-type", "application/json")];
-    while !stop.load(Ordering::Relaxed) {
+    for _ in (0..1_000).take_while(|_| !stop.load(Ordering::Relaxed)) {
         let body = spec.to_string();
         let response = server
             .api()
@@ -59,10 +63,19 @@ fn load(server: &Server, stop: &AtomicBool) -> Vec<String> {
 
 #[test]
 fn root_rotation_survives_load_an_offline_member_and_a_killed_leader() {
-    let mut first = Server::with_args(&["--bootstrap", "--name=s1", IGNORE_PRESSURE]);
+    let mut first = Server::with_args(&[
+        "--bootstrap",
+        "--name=s1",
+        IGNORE_PRESSURE,
+        PATIENT_ELECTIONS,
+    ]);
     let started = first.try_start(&[LOOPBACK], &[]);
     assert!(started.is_ok(), "{started:?}");
-    let second = joined(&first, "s2", &[LOOPBACK, IGNORE_PRESSURE]);
+    let second = joined(
+        &first,
+        "s2",
+        &[LOOPBACK, IGNORE_PRESSURE, PATIENT_ELECTIONS],
+    );
     let mut workers: BTreeMap<&str, Worker> = BTreeMap::new();
     for name in ["w1", "w2"] {
         workers.insert(name, Worker::joined(&first, name, &[IGNORE_PRESSURE]));

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 
-import { browserTest, cleanUp, server } from "../support/fixture.js";
+import { cleanUp, longBrowserTest, server } from "../support/fixture.js";
 import { commit, serveGit } from "../support/git.js";
 import { loadBusybox } from "../support/image.js";
 import { resources } from "../support/server.js";
@@ -117,7 +117,7 @@ async function restore(tab) {
   await serves(tab, "key=hunter3 notes=precious");
 }
 
-browserTest("a new user deploys from Git, sets a secret and a host name, breaks the app, reads why, rolls back and restores", async (tab) => {
+longBrowserTest("a new user deploys from Git, sets a secret and a host name, breaks the app, reads why, rolls back and restores", async (tab) => {
   await loadBusybox(server, "tools");
   await tab.open("/");
   await deploy(tab);

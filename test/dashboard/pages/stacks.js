@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 
-import { browserTest, server } from "../support/fixture.js";
+import { browserTest, longBrowserTest, server } from "../support/fixture.js";
 import { commit } from "../support/git.js";
 import { loadBusybox } from "../support/image.js";
 
@@ -28,7 +28,7 @@ browserTest("a pasted Compose file becomes a stack, which can be deleted", async
   await server.waitFor("/stacks", ({ items }) => items.length === 0);
 });
 
-browserTest("a stack from Git is redeployed at its latest commit, and keeps the edits that worked", async (tab) => {
+longBrowserTest("a stack from Git is redeployed at its latest commit, and keeps the edits that worked", async (tab) => {
   await loadBusybox(server, "tools");
   const repository = `${server.directory}/repository`;
   const first = commitService(repository, "reader");

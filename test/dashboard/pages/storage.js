@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 
-import { browserTest, cleanUp, server } from "../support/fixture.js";
+import { browserTest, cleanUp, longBrowserTest, server } from "../support/fixture.js";
 import { commit, serveGit } from "../support/git.js";
 import { loadBusybox } from "../support/image.js";
 import { resources } from "../support/server.js";
@@ -46,7 +46,7 @@ browserTest("a secret keeps its line breaks, is replaced only on request, and ne
   assert.equal(await tab.page.locator("input[name=form]").count(), 0);
 });
 
-browserTest("a refused pull returns to its form, and an image is removed", async (tab) => {
+longBrowserTest("a refused pull returns to its form, and an image is removed", async (tab) => {
   await loadBusybox(server, "spare");
   await tab.open("/ui/images");
   await tab.inspect("images");
@@ -63,7 +63,7 @@ browserTest("a refused pull returns to its form, and an image is removed", async
   assert.equal(await tab.row("spare").count(), 0);
 });
 
-browserTest("a failed deploy shows its log and can be edited, and no deploy replaces a workload", async (tab) => {
+longBrowserTest("a failed deploy shows its log and can be edited, and no deploy replaces a workload", async (tab) => {
   const repository = `${server.directory}/git/faulty`;
   commit(repository, { Dockerfile: "FROM host\nRUN echo missing $((6 * 7)); false\n", "prism.yaml": "build: {network: [none]}" });
   await tab.open("/ui/submit");
@@ -84,7 +84,7 @@ browserTest("a failed deploy shows its log and can be edited, and no deploy repl
   await cleanUp(tab, "/workloads/faulty");
 });
 
-browserTest("an app is redeployed at its latest commit, and a missing access token is asked for", async (tab) => {
+longBrowserTest("an app is redeployed at its latest commit, and a missing access token is asked for", async (tab) => {
   await loadBusybox(server, "tools");
   const repository = `${server.directory}/git/memo`;
   const Dockerfile = 'FROM tools\nCOPY version /\nCMD ["/busybox", "sleep", "600"]\n';
@@ -117,7 +117,7 @@ browserTest("an app is redeployed at its latest commit, and a missing access tok
   await cleanUp(tab, "/workloads/memo");
 });
 
-browserTest("a volume's backup schedule is set, changed and removed", async (tab) => {
+longBrowserTest("a volume's backup schedule is set, changed and removed", async (tab) => {
   const repositories = await server.api("/repositories");
   if (repositories.items.length === 0) await server.api("/repositories/main", { location: `${server.directory}/backups`, passphrase: "a long hunter passphrase" }, "PUT");
   await server.api("/volumes/ledger", { size: "8Mi" }, "PUT");

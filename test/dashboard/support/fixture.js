@@ -66,3 +66,8 @@ export function browserTest(name, body, { direct = false, loggedIn = true, ...co
     assert.ok(tab.problems.length === 0, tab.problems.join("\n"));
   });
 }
+
+/** Declares a slow test, which the default tier leaves out. */
+export function longBrowserTest(name, body) {
+  if (process.env.PRISM_TEST_LONG !== "0") browserTest(name, body);
+}

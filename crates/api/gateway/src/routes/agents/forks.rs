@@ -9,8 +9,8 @@ use prism_agents::{
     AgentName, AgentRecord, CommandReply, Digest, ForkMessage, ForkPoint, NewFork, PendingUpgrade,
     Text,
 };
-use prism_api::Op;
 use prism_api::agent::{AgentForked, ForkBody, ForkPlan, Json, parse_body};
+use prism_api::{Op, Role};
 use prism_spec::AgentSpec;
 use prism_state::{AgentStateCommand, Command, State};
 use prism_types::{AgentId, Reason};
@@ -137,7 +137,9 @@ async fn check_rights(app: &App, request: &ApiRequest, original: &AgentRecord) -
         let message = "a fork requires a token with the verbs create and change";
         return Err(ApiError::new(Reason::Forbidden, message));
     }
-    check_owner(app, request, original, true).await
+    // A fork leaves the original as it is, so nobody would notice a submitter copying an orphan.
+    let is_operator = (request.caller.as_ref()).is_some_and(|it| it.role >= Role::Operator);
+    check_owner(app, request, original, is_operator).await
 }
 
 async fn parse_program(

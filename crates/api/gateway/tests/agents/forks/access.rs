@@ -1,7 +1,7 @@
 //! The rights and quotas that a fork needs.
 
 use prism_api::Role;
-use prism_gateway_kit::{Server, server};
+use prism_gateway_kit::{Request, Server, server};
 use serde_json::{Value, json};
 
 use super::Client;
@@ -28,6 +28,29 @@ async fn only_the_owner_or_an_operator_forks_and_then_owns_the_fork() {
     let operator = with_token(&server, json!({"name": "ops", "role": "operator"})).await;
     let forked = operator.fork(json!({"name": "b"})).await.ok().json();
     assert_eq!(forked["agent"]["owner"], "ops");
+}
+
+#[tokio::test]
+async fn only_an_operator_forks_an_agent_whose_owner_was_revoked() {
+    let server = server().await;
+    let admin = with_role(&server, Role::Admin).await;
+    let body = json!({"name": "leaver", "role": "submitter"});
+    let created = admin.post("tokens", body).await.ok().json();
+    let token = created["token"].as_str().unwrap().to_owned();
+    let owner = Client {
+        server: &server,
+        token,
+    };
+    owner.start("a", json!({})).await;
+    owner.serve_turns(1..=1).await;
+    let path = format!("/api/v1/tokens/{}", created["id"].as_str().unwrap());
+    let revoked = server
+        .send(Request::new("DELETE", &path).token(&admin.token))
+        .await;
+    assert!(revoked.status < 300, "{}", revoked.status);
+    let stranger = Client::submitter(&server).await;
+    stranger.fork(json!({"name": "b"})).await.error(403);
+    admin.fork(json!({"name": "b"})).await.ok();
 }
 
 #[tokio::test]

@@ -19,8 +19,9 @@ use serde_json::{Value, json};
 
 every_test!(group(cluster));
 
-/// Of two servers, either one's stall costs the leader its term, and `join-token` cannot be retried.
-const PATIENT_ELECTIONS: &str = "--election-timeout=3s";
+/// With two servers, the leader steps down if either server stalls for the election timeout. That
+/// would fail `join-token`, which cannot be retried.
+const LONG_ELECTION_TIMEOUT: &str = "--election-timeout=3s";
 
 fn status(server: &Server) -> Value {
     let response = server.api().try_send("GET", "/api/v1/ca", &[], b"");
@@ -67,14 +68,14 @@ fn root_rotation_survives_load_an_offline_member_and_a_killed_leader() {
         "--bootstrap",
         "--name=s1",
         IGNORE_PRESSURE,
-        PATIENT_ELECTIONS,
+        LONG_ELECTION_TIMEOUT,
     ]);
     let started = first.try_start(&[LOOPBACK], &[]);
     assert!(started.is_ok(), "{started:?}");
     let second = joined(
         &first,
         "s2",
-        &[LOOPBACK, IGNORE_PRESSURE, PATIENT_ELECTIONS],
+        &[LOOPBACK, IGNORE_PRESSURE, LONG_ELECTION_TIMEOUT],
     );
     let mut workers: BTreeMap<&str, Worker> = BTreeMap::new();
     for name in ["w1", "w2"] {

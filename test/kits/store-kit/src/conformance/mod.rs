@@ -105,13 +105,25 @@ async fn put(store: &TestedStore, fence: prism_types::Fence, key: &str, value: &
     store.commit(fence, batch).await.expect("the batch commits")
 }
 
-/// Waits until the history starts at `oldest` or later. A flush pins its revision, which delays compaction.
-async fn wait_for_oldest(store: &TestedStore, oldest: Revision, should_compact: bool) {
-    let wait = async {
+/// Compacts to `oldest`. A flush pins its revision, so one request may not get that far.
+async fn compact_to(store: &TestedStore, oldest: Revision) {
+    let compact = || async move { store.compact(oldest).await.expect("the store compacts") };
+    repeat_until_oldest(store, oldest, compact).await;
+}
+
+/// Waits until the store has compacted to `oldest` by itself, which a flush can delay.
+async fn wait_for_oldest(store: &TestedStore, oldest: Revision) {
+    repeat_until_oldest(store, oldest, || async {}).await;
+}
+
+async fn repeat_until_oldest<F: Future<Output = ()>>(
+    store: &TestedStore,
+    oldest: Revision,
+    step: impl Fn() -> F,
+) {
+    let wait = async move {
         while store.status().oldest < oldest {
-            if should_compact {
-                store.compact(oldest).await.expect("the store compacts");
-            }
+            step().await;
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
     };

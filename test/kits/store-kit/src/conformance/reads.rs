@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::{TestedStore, WINDOW, keys, lead, put, read, text, wait_for_oldest};
+use super::{TestedStore, WINDOW, compact_to, keys, lead, put, read, text, wait_for_oldest};
 use prism_store::{Batch, KeyRange, Revision, StoreError};
 
 pub(super) async fn an_empty_store_is_readable(store: TestedStore) {
@@ -164,7 +164,7 @@ pub(super) async fn random_histories_read_back(store: TestedStore) {
         model.push(contents);
         if n % 50 == 0 {
             let to = Revision(n - rng.below(30));
-            wait_for_oldest(&store, to, true).await;
+            compact_to(&store, to).await;
         }
     }
     let oldest = store.status().oldest.0;
@@ -195,7 +195,7 @@ pub(super) async fn compacted_revisions_are_refused(store: TestedStore) {
     for n in 0..10 {
         put(&store, fence, "a", &n.to_string()).await;
     }
-    wait_for_oldest(&store, Revision(6), true).await;
+    compact_to(&store, Revision(6)).await;
     let expected = StoreError::Compacted {
         requested: Revision(5),
         oldest: Revision(6),
@@ -231,7 +231,7 @@ pub(super) async fn history_is_compacted_automatically(store: TestedStore) {
     for n in 0..revisions + 50 {
         put(&store, fence, "a", &n.to_string()).await;
     }
-    wait_for_oldest(&store, Revision(50), false).await;
+    wait_for_oldest(&store, Revision(50)).await;
     assert_eq!(
         store.status().oldest,
         Revision(50),
@@ -241,7 +241,7 @@ pub(super) async fn history_is_compacted_automatically(store: TestedStore) {
         let batch = Batch::new().put("big", vec![7; WINDOW.bytes / 4]);
         store.commit(fence, batch).await.expect("the batch commits");
     }
-    wait_for_oldest(&store, Revision(store.status().revision.0 - 4), false).await;
+    wait_for_oldest(&store, Revision(store.status().revision.0 - 4)).await;
     let status = store.status();
     let kept = status.revision.0 - status.oldest.0;
     assert!(

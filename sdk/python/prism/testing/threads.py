@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import functools
+import gc
 import math
 import queue
 import sys
@@ -190,7 +191,7 @@ class ThreadGroup:
             return not self._has_work_for(thread)
         if place[0] != "threading":
             return False
-        variables = frame.f_locals
+        variables = read_variables(frame)
         subject, forever = variables.get("self"), variables.get("timeout") in (None, -1)
         if place[1] == "wait" and isinstance(subject, threading.Condition):
             # The timeout of an idle AnyIO worker only retires it.
@@ -199,6 +200,21 @@ class ThreadGroup:
             return (forever or is_idle) and variables.get("waiter") in vars(subject)["_waiters"]
         joins = place[1] in ("join", "_wait_for_tstate_lock") and isinstance(subject, threading.Thread)
         return joins and forever and getattr(subject, "ident", None) in frames
+
+
+def read_variables(frame: FrameType) -> dict[str, Any]:
+    """Return the local variables of another thread's frame.
+
+    Before Python 3.12, reading them can start a garbage collection. Its finalizers let the other thread
+    run and free the frame, which crashes the interpreter.
+    """
+    was_enabled = gc.isenabled()
+    gc.disable()
+    try:
+        return frame.f_locals
+    finally:
+        if was_enabled:
+            gc.enable()
 
 
 def _is_anyio_worker(thread: threading.Thread) -> bool:

@@ -17,6 +17,8 @@ const INTERVAL: Duration = Duration::from_secs(60);
 /// The interval in a cluster without built images.
 const IDLE_INTERVAL: Duration = Duration::from_secs(3_600);
 const NODE_TIMEOUT: Duration = Duration::from_secs(10);
+/// A node that stalls, restarts or shuts down misses a round, which needs no action.
+const UNAVAILABLE_GRACE: Duration = Duration::from_secs(30);
 /// An image that this leader never knew may belong to a backup that is about to be restored.
 const UNKNOWN_RETENTION: Duration = Duration::from_secs(24 * 3_600);
 
@@ -29,6 +31,8 @@ struct ImageMaintenance {
     /// When the nodes may delete each image that has no record.
     orphans: BTreeMap<String, Instant>,
     expired: DigestsByNamespace,
+    /// When each image that the last round found on no node was first missed.
+    unavailable: BTreeMap<String, Instant>,
     last_round: Instant,
 }
 
@@ -39,6 +43,7 @@ pub(crate) async fn maintain(control: Control) {
         known: BTreeSet::new(),
         orphans: BTreeMap::new(),
         expired: BTreeMap::new(),
+        unavailable: BTreeMap::new(),
         last_round: Instant::now(),
     };
     let mut runner = control
@@ -107,8 +112,17 @@ impl ImageMaintenance {
             .filter_map(|(id, it)| Some((id, it.ok()?)))
             .collect();
         let mut result = self.release(&inventories).await;
+        let earlier = std::mem::take(&mut self.unavailable);
         for record in records {
             if let Err(error) = repair(&self.control, &record, &inventories).await {
+                if error.reason == Reason::Lost {
+                    let digest = &record.image.digest;
+                    let since = earlier.get(digest).copied().unwrap_or(self.last_round);
+                    self.unavailable.insert(digest.clone(), since);
+                    if since.elapsed() < UNAVAILABLE_GRACE {
+                        continue;
+                    }
+                }
                 // Every namespace can read the condition, so it omits the name.
                 let message = format!(
                     "image sha256:{:.12}: {}",
